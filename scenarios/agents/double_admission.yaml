@@ -1,6 +1,6 @@
-# What breaks: the answer to an agent's first registration is lost with its connection, twice, so
+# What breaks: the response to an agent's first registration is lost with its connection, twice, so
 # the agent registers again.
-# What must hold: it is admitted exactly once, and every answer has the same id.
+# What must hold: the agent is admitted exactly once, and every response has the same id.
 cluster: { masters: 3, agents: 5 }
 workload: [ { service: { name: web, instances: 5 } } ]
 faults:

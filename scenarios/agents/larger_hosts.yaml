@@ -1,7 +1,7 @@
 # What breaks: the hosts get more CPUs while their tasks run. Each agent is restarted with the new
-# number, and the leader dies while that happens.
-# What must hold: every agent stays the same agent and keeps its tasks. The masters learn the new
-# resources, and the instances that had no place start on them.
+# resources, and the leader dies meanwhile.
+# What must hold: every agent keeps its id and its tasks. The masters learn the new resources, and
+# the instances that did not fit before start on them.
 seed: 17
 cluster:
   masters: 3

@@ -1,6 +1,6 @@
-# What breaks: MESOS-7187. An agent is restarted while its re-registration is under way and late, so
-# that the old run's message reaches the leader after the new run has registered.
-# What must hold: the newer run wins; what the old one said is refused; no task is ended.
+# What breaks: MESOS-7187. An agent is restarted while its re-registration is delayed in the
+# network, so the old process's message reaches the leader after the new process has registered.
+# What must hold: the newer process wins, the old message is rejected, and no task is killed.
 cluster: { masters: 3, agents: 4 }
 workload: [ { service: { name: web, instances: 8 } } ]
 faults:

@@ -1,7 +1,7 @@
-# What breaks: MESOS-8481 and the reference's hazard R3. Agents lose power at all moments, with
-# writes under way, and boot again.
-# What must hold: no update that was acknowledged to its executor is lost; what ran is known to have
-# ended with the host; every job is over in the end.
+# What breaks: MESOS-8481 and the reference's hazard R3. Agents lose power at arbitrary moments,
+# with writes in progress, and boot again.
+# What must hold: no update that was acknowledged to its executor is lost. Tasks that were running
+# are reported as having died with the host, and every job eventually completes.
 cluster: { masters: 3, agents: 6 }
 workload:
   - service: { name: web, instances: 12 }

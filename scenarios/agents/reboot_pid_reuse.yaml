@@ -1,7 +1,7 @@
-# What breaks: MESOS-9501. Hosts reboot, process ids start again from one, and other processes have
-# the ids that the journal remembers.
-# What must hold: after a boot no container counts as alive, whatever its process id; nothing
-# foreign is killed, and what ran is started anew, once.
+# What breaks: MESOS-9501. Hosts reboot, process ids start again from one, and unrelated processes
+# get the ids that the journal has recorded.
+# What must hold: after a reboot no container counts as alive, whatever its process id. No unrelated
+# process is killed, and each task that was running is restarted once.
 cluster: { masters: 3, agents: 4 }
 workload: [ { service: { name: web, instances: 12 } } ]
 faults:

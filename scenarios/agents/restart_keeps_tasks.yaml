@@ -1,8 +1,8 @@
-# What breaks: agents are killed with -9, one after the other and repeatedly, while their
-# disks are slow: with launches, updates and acknowledgements under way at every step.
-# What must hold: executors and their tasks go on without the agent, which takes them back when it
-# returns; what executors said meanwhile, or what was not durable yet, they say again; no task that
-# runs is lost or runs twice, and no update overtakes its record on disk.
+# What breaks: agents are repeatedly killed with -9, one at a time, while their disks are slow.
+# Launches, updates and acknowledgements are in flight at every step.
+# What must hold: executors and their tasks keep running without the agent, which recovers them when
+# it returns. Executors resend the updates that were sent meanwhile or were not durable yet. No
+# running task is lost or runs twice, and no update is sent before its record is on disk.
 seed: 31
 cluster:
   masters: 3

@@ -1,7 +1,8 @@
-# What breaks: MESOS-1265. The leader is stopped (SIGSTOP) for longer than its lease, another is
-# elected, and the old one wakes up with a queue full of old events, believing that it still leads.
-# What must hold: each ballot has one leader; what the ghost does is refused by replicas and
-# agents, and it steps down.
+# What breaks: MESOS-1265. The leader is stopped (SIGSTOP) for longer than its lease, and another
+# master is elected. The old leader wakes up with a queue full of old events, and still acts as the
+# leader.
+# What must hold: each ballot has one leader. Replicas and agents reject the old leader's messages,
+# and it steps down.
 cluster: { masters: 3, agents: 5 }
 workload:
   - service: { name: web, instances: 10 }

@@ -1,8 +1,8 @@
-# What breaks: the leader dies, and with it three agents that do not come back for a long time
-# (MESOS-6445): the new leader knows them only from the registry.
-# What must hold: after the re-registration timeout they are unreachable in the registry and in
-# memory alike; reconciliation says UNREACHABLE, and the service runs their tasks elsewhere. When
-# they return, they are taken back, and no instance runs twice for long.
+# What breaks: the leader dies together with three agents that stay away for a long time
+# (MESOS-6445), so the new leader has only their registry entries.
+# What must hold: after the re-registration timeout, these agents are unreachable both in the
+# registry and in memory. Reconciliation returns UNREACHABLE, and the service runs their tasks
+# elsewhere. When they return, they are readmitted, and no instance runs twice for long.
 seed: 17
 cluster:
   masters: 3

@@ -1,8 +1,8 @@
-# What breaks: the leading master is killed (kill -9) while offers are out and tasks are being
-# launched, and once more as soon as its successor serves.
-# What must hold: another master leads within seconds; agents and frameworks find it by
-# themselves; no running task is restarted; the offers of the dead leader die with it and
-# new ones are made.
+# What breaks: the leading master is killed (kill -9) while offers are outstanding and tasks are
+# being launched. Its successor is killed too, as soon as it accepts agents and frameworks.
+# What must hold: another master leads within seconds, and agents and frameworks find it
+# automatically. No running task is restarted. The dead leader's offers become invalid, and new
+# offers are sent.
 seed: 7
 cluster:
   masters: 3

@@ -1,7 +1,7 @@
-# What breaks: two schedulers die. One comes back just before its framework's failover timeout of
-# 10 s ends, the other just after (MESOS-1219, MESOS-1575).
-# What must hold: the first finds all its tasks running; the second is refused forever, and its
-# tasks are killed and its resources free: nothing of it stays.
+# What breaks: two schedulers die. One returns just before its framework's failover timeout of 10 s
+# expires, and the other just after (MESOS-1219, MESOS-1575).
+# What must hold: the first finds all its tasks running. The second is rejected permanently, its
+# tasks are killed, and all its resources are freed.
 seed: 25
 cluster:
   masters: 3

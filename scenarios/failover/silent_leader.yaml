@@ -1,8 +1,8 @@
-# What breaks: the leader falls silent while its connections stay open: its process is stopped, then
-# the next leader's host loses power, then another leader is stopped.
-# What must hold: agents and schedulers miss its heartbeats and ask the other masters who leads. The
-# next leader makes its first offer within 3 s of the last heartbeat, without waiting for a
-# connection to break, and no running task is disturbed.
+# What breaks: the leader stops responding while its connections stay open: its process is stopped,
+# then the next leader's host loses power, then another leader is stopped.
+# What must hold: agents and schedulers miss its heartbeats and query the other masters for the
+# leader. The next leader sends its first offer within 3 s of the last heartbeat, without waiting
+# for a connection to break, and no running task is disturbed.
 seed: 31
 cluster:
   masters: 3

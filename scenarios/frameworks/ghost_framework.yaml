@@ -1,8 +1,9 @@
-# What breaks: Chronos 520. The scheduler loses power twice, once when its id is on its way to it
-# and once when it has the id and its slow disk may not; each time it may come back as if for the
-# first time, and leaves behind a ghost that holds offers.
-# What must hold: nothing is launched under an id that is not durable; the ghosts expire after
-# their timeout and their offers return to the others; every instance is started once.
+# What breaks: Chronos 520. The scheduler loses power twice: once while its framework id is in
+# flight, and once when it has the id but its slow disk may not. Each time it may register as a new
+# framework, and leave behind an orphaned framework that holds offers.
+# What must hold: nothing is launched under an id that is not durable. The orphaned frameworks
+# expire after their timeout, and their offers go to other frameworks. Every instance is started
+# once.
 cluster: { masters: 3, agents: 4 }
 workload:
   - service: { name: web, instances: 8, framework: { failover_timeout: 5s } }

@@ -1,7 +1,8 @@
 # What breaks: agents lose power and masters are killed, repeatedly, while a framework reserves
-# resources on them, creates, resizes and destroys volumes, and waits for each outcome.
-# What must hold: an agent's resources always add up, whatever was made of them. An operation that
-# was reported as finished stays finished, and the framework learns the outcome of every operation.
+# resources, creates, resizes and destroys volumes, and waits for each outcome.
+# What must hold: an agent's resources always add up, whatever reservations and volumes were
+# created. An operation that was reported as finished stays finished, and the framework receives the
+# outcome of every operation.
 seed: 11
 cluster:
   masters: 3

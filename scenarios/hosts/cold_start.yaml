@@ -1,5 +1,5 @@
 # What breaks: all masters lose power, and one agent is cut off for nine minutes after they boot.
-# What must hold: the first leader waits for it, also with the timeouts of `tepui init`.
+# What must hold: the first leader waits for that agent, even with the timeouts of `tepui init`.
 cluster:
   masters: 3
   agents: 4

@@ -1,6 +1,6 @@
-# What breaks: a new version never becomes healthy and is rolled back, while masters and
-# schedulers crash and lose their connections at random.
-# What must hold: at least 4 of 5 instances serve, and the old version returns.
+# What breaks: a new version never becomes healthy and is rolled back, while masters and schedulers
+# crash and lose their connections at random.
+# What must hold: at least 4 of 5 instances are ready, and the old version is restored.
 cluster: { masters: 3, agents: 5 }
 workload:
   - apps:

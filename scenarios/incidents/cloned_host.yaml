@@ -1,7 +1,8 @@
-# What breaks: the disk of an agent with a volume is copied to three hosts. Two boot at once, one of
-# them with another name. The third boots later, while the original has no power. Then the leader
-# changes while the original is down, and again while it runs.
-# What must hold: no copy is ever accepted. In the end their disks are wiped, and they join anew.
+# What breaks: the disk of an agent with a volume is cloned to three hosts. Two clones boot at once,
+# one of them with another name. The third boots later, while the original has no power. Then the
+# leader changes while the original is down, and again while it runs.
+# What must hold: no clone is ever accepted. In the end their disks are wiped, and they join as new
+# agents.
 cluster:
   masters: 3
   agents:

@@ -1,6 +1,6 @@
-# What breaks: hosts lose power for good: first one with an agent alone, then the one that also has
-# the leading master and the leading scheduler. The timeouts are those of `tepui init`.
-# What must hold: each time, all instances serve again within 25 seconds, without health checks.
+# What breaks: hosts lose power permanently: first a host with only an agent, then the host that
+# also runs the leading master and the leading scheduler. The timeouts are those of `tepui init`.
+# What must hold: each time, all instances are ready again within 25 seconds, without health checks.
 cluster:
   masters: 3
   agents: 4

@@ -1,5 +1,6 @@
 # What breaks: the leader's host loses power, in a cluster whose node.toml sets no timeouts.
-# What must hold: its instance serves again within 90 seconds, as after the loss of any other host.
+# What must hold: the host's instance is ready again within 90 seconds, as after the loss of any
+# other host.
 cluster:
   masters: 3
   agents: 3

@@ -1,5 +1,6 @@
-# What breaks: three of five agents lose power for good. The timeouts are those of `tepui init`.
-# What must hold: the wait for them ends after ten minutes, and their instances serve elsewhere.
+# What breaks: three of five agents lose power permanently. The timeouts are those of `tepui init`.
+# What must hold: the masters stop waiting for them after ten minutes, and their instances become
+# ready elsewhere.
 cluster:
   masters: 3
   agents: 5

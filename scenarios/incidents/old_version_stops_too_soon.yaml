@@ -1,6 +1,8 @@
-# What breaks: a new version needs minutes until it serves, but counts as ready after a fixed time.
-# What must hold: old instances stop only when new ones serve. A health check ensures that.
-# After https://github.com/kubernetes/kubernetes/issues/15557, where the tool ignored the checks.
+# What breaks: a new version takes minutes to become ready, but the scheduler counts it as ready
+# after a fixed time.
+# What must hold: old instances stop only when new ones are really ready. A health check ensures
+# that.
+# Based on https://github.com/kubernetes/kubernetes/issues/15557, where the tool ignored the checks.
 cluster: { masters: 3, agents: 3 }
 workload:
   - apps:
@@ -14,7 +16,7 @@ operations:
         - id: /search
           cmd: ./search-2
           instances: 2
-          healthChecks: [{ protocol: HTTP, gracePeriodSeconds: 600 }] # cure
+          healthChecks: [{ protocol: HTTP, gracePeriodSeconds: 600 }] # fix
 liveness: { heal: false, within: 5min }
 expect:
   serving: { /search: 2 }

@@ -1,5 +1,7 @@
-# What breaks: the leader of the service scheduler dies while a slow app is being replaced.
-# What must hold: at least 4 of its 5 instances serve, and the next leader ends the deployment.
+# What breaks: the leader of the app scheduler dies during the rolling update of an app that starts
+# slowly.
+# What must hold: at least 4 of its 5 instances are ready, and the next leader completes the
+# deployment.
 cluster: { masters: 3, agents: 5 }
 workload:
   - apps:

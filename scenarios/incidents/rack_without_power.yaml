@@ -1,6 +1,7 @@
-# What breaks: a rack loses power for good. The app may have only two instances in each rack, so
+# What breaks: a rack loses power permanently. The app may have only two instances in each rack, so
 # the other two racks cannot take over.
-# What must hold: at least 4 of 6 instances serve, and all six do again within three minutes.
+# What must hold: at least 4 of 6 instances are ready, and all six are ready again within three
+# minutes.
 cluster:
   masters: 3
   agents:
@@ -11,7 +12,7 @@ workload:
   - apps:
       definitions:
         - <<: { id: /cart, cmd: ./cart, instances: 6, constraints: [[rack, MAX_PER, "2"]] }
-          constraints: [[rack, MAX_PER, "3"]] # cure
+          constraints: [[rack, MAX_PER, "3"]] # fix
       placed: { /cart: [agent-1, agent-2, agent-3, agent-4, agent-5, agent-6] }
       behave: { /cart: { healthy_after: [10s, 30s] } }
 faults:

@@ -1,6 +1,7 @@
-# What breaks: MESOS-3280. All masters start at once on empty disks and lose power together later,
-# while the answers by which replicas find out about each other come late.
-# What must hold: a leader within ten seconds each time; a refusal is said, never swallowed.
+# What breaks: MESOS-3280. All masters start at once on empty disks, and later lose power together,
+# while the responses with which replicas discover each other are delayed.
+# What must hold: a leader is elected within ten seconds each time, and a rejection is always sent,
+# never dropped.
 cluster: { kind: log, masters: 5 }
 workload: [ { append: { clients: 2, every: 20ms } } ]
 faults:

@@ -1,6 +1,6 @@
-# What breaks: MESOS-1271. Writes to one replica are held up on the way until long after their
-# positions are learned there, and come twice.
-# What must hold: a late write changes nothing and does not take back that its position is learned.
+# What breaks: MESOS-1271. Writes to one replica are delayed until long after it has learned their
+# positions, and arrive twice.
+# What must hold: a late write changes nothing, and its position stays learned.
 cluster:
   kind: log
   masters: 3

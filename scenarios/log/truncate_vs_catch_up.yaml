@@ -1,6 +1,7 @@
-# What breaks: MESOS-7973. A follower is cut off while the others append and truncate; it returns
-# and catches up while they go on truncating behind it.
-# What must hold: it takes a snapshot where the entries are gone: no gap, no phantom entry.
+# What breaks: MESOS-7973. A follower is cut off while the others append and truncate. It returns
+# and catches up while they keep truncating.
+# What must hold: the follower installs a snapshot for the truncated entries, with no gap and no
+# phantom entry.
 cluster:
   kind: log
   masters: 3

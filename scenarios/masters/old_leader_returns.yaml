@@ -1,6 +1,7 @@
-# What breaks: the leader is cut off. The others elect a new one and replace two of three masters,
-# one of them the old leader. Then it returns, with a log from before both changes.
-# What must hold: it cannot lead, learns that it was removed, and ends.
+# What breaks: the leader is cut off. The others elect a new leader and replace two of three
+# masters, including the old leader. Then the old leader returns, with a log from before both
+# changes.
+# What must hold: the old leader cannot lead, learns that it was removed, and exits.
 cluster:
   kind: log
   masters: 3

@@ -1,8 +1,8 @@
 # What breaks: a master is removed while none of its messages arrive. It learns of its removal, but
-# gets no confirmation that the others have, too. Meanwhile one of the two remaining masters is
-# replaced.
-# What must hold: once its messages arrive again, the removed master ends, although one of the
-# masters from which it expects a confirmation has left for good.
+# gets no confirmation that the others have learned it too. Meanwhile one of the two remaining
+# masters is replaced.
+# What must hold: once its messages arrive again, the removed master exits, although one of the
+# masters from which it expects a confirmation has left permanently.
 cluster:
   kind: log
   masters: 3

@@ -1,5 +1,5 @@
-# What breaks: a master dies for good and is replaced; later the leader is removed.
-# What must hold: the new master votes in the place of the dead one, and another one leads.
+# What breaks: a master dies permanently and is replaced. Later the leader is removed.
+# What must hold: the new master votes in place of the dead one, and another master leads.
 cluster:
   kind: log
   masters: 3

@@ -1,8 +1,8 @@
-# What breaks: MESOS-9934. An agent is drained and another one deactivated, and both are cut off
-# for 75 s, longer than it takes to be marked unreachable; meanwhile the leader dies, too.
-# What must hold: they are still so when they return: what runs on the one is killed, what runs on
-# the other goes on, and nothing of either is offered, by this leader or the next, until an
-# operator takes them into use again.
+# What breaks: MESOS-9934. One agent is drained and another is deactivated. Both are cut off for 75
+# s, long enough to be marked unreachable, and the leader dies meanwhile.
+# What must hold: the agents are still drained and deactivated when they return. The tasks on the
+# first are killed, and those on the second keep running. No leader offers the resources of either
+# until an operator reactivates them.
 seed: 20
 cluster:
   masters: 3

@@ -1,7 +1,7 @@
-# What breaks: three machines are scheduled for maintenance, taken down and up again, while the
-# leader dies twice and one of the machines is cut off when it goes down.
-# What must hold: no leader offers resources of a machine that is down. Its agents end and their
-# tasks run elsewhere; once it is up, its agents join again, under new ids.
+# What breaks: three machines are scheduled for maintenance, taken down and brought back up.
+# Meanwhile the leader dies twice, and one of the machines is cut off when it goes down.
+# What must hold: no leader offers resources of a machine that is down. Its agents shut down and
+# their tasks run elsewhere. Once it is up, its agents join again under new ids.
 seed: 31
 cluster:
   masters: 3

@@ -1,7 +1,7 @@
-# What breaks: one role has a guarantee and a limit of eight cpus and uses little of it, while
-# another role asks for all that the cluster has. Leaders die before and after both ask for more.
-# What must hold: every leader keeps eight of the twenty-four cpus for the first role. It gets them
-# when it asks for them, and no more than them; the other role gets all the rest.
+# What breaks: one role has a guarantee and a limit of eight cpus and uses few of them, while
+# another role requests the whole cluster. Leaders die before and after both request more.
+# What must hold: every leader keeps eight of the twenty-four cpus for the first role, which gets
+# exactly those when it requests them. The other role gets all the rest.
 seed: 32
 cluster: { masters: 3, agents: 6, resources: "cpus:4;mem:8192" }
 workload:

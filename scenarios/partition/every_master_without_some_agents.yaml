@@ -1,7 +1,7 @@
-# What breaks: each master is cut off from another third of the agents, for long. One more agent
-# loses power.
-# What must hold: each master takes over on trial at most once. The last one stays, and marks the
-# dead agent and those that do not reach it as unreachable.
+# What breaks: each master is cut off from a different third of the agents for a long time. One more
+# agent loses power.
+# What must hold: each master tries taking over at most once. The last one stays, and marks the dead
+# agent and the agents that cannot reach it as unreachable.
 cluster:
   masters: 3
   agents: 7

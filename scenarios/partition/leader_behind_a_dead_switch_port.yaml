@@ -1,7 +1,7 @@
 # What breaks: all packets from and to the leader are dropped without any error, as by a dead switch
 # port. Later the same happens only to the packets that the next leader sends.
-# What must hold: the next leader makes its first offer within 3 s. The old one stops acting by
-# itself, and no node follows it when its port works again.
+# What must hold: the next leader sends its first offer within 3 s. The old leader steps down on its
+# own, and no node follows it when its port works again.
 seed: 32
 cluster:
   masters: 3

@@ -1,5 +1,6 @@
-# What breaks: of five masters, the leader is cut off from most agents, in one direction. Then the
-# next leader is, in the other direction, while some agents are still of the former release.
+# What breaks: in a cluster of five masters, the leader is cut off from most agents in one
+# direction. Then the next leader is cut off in the other direction, while some agents still run the
+# previous release.
 # What must hold: each leader hands over once, and no task is disturbed.
 cluster: { masters: 5, agents: 12, release: former }
 workload:

@@ -1,7 +1,7 @@
-# What breaks: four agents of ten vanish behind a partition for three minutes, long enough to be
-# marked unreachable.
-# What must hold: removals are bounded, no agent is removed for good, no task is ended: all come
-# back as they were.
+# What breaks: four of ten agents are cut off for three minutes, long enough to be marked
+# unreachable.
+# What must hold: removals are bounded, no agent is removed permanently, and no task is killed: all
+# agents return unchanged.
 cluster: { masters: 3, agents: 50 }
 workload:
   - service: { name: web, instances: 100, settings: { unreachable_replace_after: 1h } }

@@ -1,7 +1,7 @@
 # What breaks: the agents are cut off from all masters. Then they are cut off from the leader for a
-# few seconds, then two of them are for long, and at last most agents lose power.
-# What must hold: no other master would win back many agents, so the first leader stays. It marks
-# the agents that do not answer as unreachable.
+# few seconds, then two of them for a long time, and finally most agents lose power.
+# What must hold: no other master would reach many more agents, so the first leader stays. It marks
+# the agents that do not respond as unreachable.
 cluster: { masters: 3, agents: 12 }
 workload:
   - service: { name: web, instances: 24 }

@@ -1,8 +1,10 @@
-# What breaks: what the master sends to some agents is lost, what they send arrives (MESOS-1668):
-# the master sees updates and thinks them there, they think themselves registered.
-# What must hold: no view stays apart. The master marks them unreachable after its pings go
-# unanswered, they notice the silence by themselves, and 75 s after the healing master, agents and
-# schedulers agree on every task; none is called over while it runs.
+# What breaks: messages from the master to some agents are lost, while the agents' messages arrive
+# (MESOS-1668). The master receives their updates, and the agents still consider themselves
+# registered.
+# What must hold: all views converge. The master marks the agents unreachable after its pings go
+# unanswered, and the agents detect the missing pings on their own. 75 s after the partition heals,
+# master, agents and schedulers agree on every task. No task is reported as terminated while it
+# runs.
 seed: 14
 cluster:
   masters: 3

@@ -1,6 +1,6 @@
-# What breaks: a random part of the network is clogged node by node and unclogged in another order,
-# repeatedly (FoundationDB's swizzle-clogging).
-# What must hold: no invariant breaks, and the cluster is whole again soon after the last clog.
+# What breaks: a random part of the network is slowed down node by node and restored in another
+# order, repeatedly (FoundationDB's swizzle-clogging).
+# What must hold: no invariant is violated, and the cluster converges soon after the last slowdown.
 cluster: { masters: 3, agents: 10 }
 workload:
   - service: { name: web, instances: 20 }

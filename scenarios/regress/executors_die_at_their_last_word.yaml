@@ -1,8 +1,9 @@
-# MESOS-6026, MESOS-8537, MESOS-8411: an executor's end overtakes its last update; an executor ends
-# before that update is acknowledged; one idles after its only task was killed.
-# What breaks: updates of executors are late, and executors are killed at random, as by the kernel
-# when memory runs out, while jobs end, services shrink and grow, and agents restart.
-# What must hold: every task has one end, every job is over, and no container is left without a task.
+# MESOS-6026, MESOS-8537, MESOS-8411: an executor's exit overtakes its last update; an executor
+# exits before that update is acknowledged; an executor idles after its only task was killed.
+# What breaks: updates of executors are delayed, and executors are killed at random, as by the
+# kernel when memory runs out, while jobs finish, services scale up and down, and agents restart.
+# What must hold: every task has one terminal state, every job completes, and no container is left
+# without a task.
 cluster: { masters: 3, agents: 6 }
 workload:
   - batch: { name: etl, jobs: 200, every: 100ms, lasts: [100ms, 2s], settings: { retries_max: 50 } }

@@ -1,8 +1,8 @@
-# A failover timeout goes on when the leader changes.
+# A failover timeout keeps running when the leader changes.
 # What breaks: a scheduler never returns, and leaders die before its framework's timeout of 30 s has
-# ended. Agents may take 10 minutes to return after an election.
-# What must hold: the timeout neither begins anew with each leader nor is stretched to that of
-# agents. The framework's tasks end, and another framework gets their resources.
+# expired. Agents may take 10 minutes to return after an election.
+# What must hold: the timeout neither restarts with each leader nor is extended to the agents'
+# timeout. The framework's tasks are killed, and another framework gets their resources.
 cluster:
   masters: 3
   agents: 4

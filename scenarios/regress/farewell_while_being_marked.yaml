@@ -1,8 +1,8 @@
-# An agent unregisters while something else about it is being stored.
-# What breaks: an operator deactivates an agent just before it is shut down for good, and the disks
-# of all masters take 100 ms.
-# What must hold: the agent is removed, and its tasks are gone. They are not left unreachable until a
-# scheduler gives up on them.
+# An agent unregisters while another change to it is being stored.
+# What breaks: an operator deactivates an agent just before it is shut down permanently, and the
+# disks of all masters take 100 ms.
+# What must hold: the agent is removed, and its tasks are gone. They are not left unreachable until
+# a scheduler gives up on them.
 cluster:
   masters: 3
   agents: 4

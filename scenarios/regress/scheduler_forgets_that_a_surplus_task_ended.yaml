@@ -1,7 +1,7 @@
-# What breaks: a service shrinks, its surplus tasks are killed, and their ends are acknowledged;
-# later its scheduler dies and comes back.
-# What must hold: what was acknowledged was handled durably (MESOS-107). The scheduler does not kill
-# tasks again whose ends it has acknowledged, so that it receives no second end of them.
+# What breaks: a service scales down, its surplus tasks are killed, and their terminal updates are
+# acknowledged. Later its scheduler dies and returns.
+# What must hold: acknowledged updates were stored durably (MESOS-107). The scheduler does not kill
+# these tasks again, so it receives no second terminal update for them.
 cluster: { masters: 3, agents: 4 }
 workload:
   - service: { name: web, instances: 12 }

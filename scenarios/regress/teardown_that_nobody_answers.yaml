@@ -1,7 +1,7 @@
-# What breaks: no master answers while a framework is being torn down, and its scheduler would have
-# asked about its tasks again in the meantime. Such a question stayed due, so that the scheduler
-# used a whole processor until it was answered.
-# What must hold: the scheduler waits for the answer or for its own deadline, and time advances.
+# What breaks: no master responds while a framework is being torn down, and its scheduler's next
+# reconciliation becomes due meanwhile. That reconciliation used to stay due, so the scheduler used
+# a whole CPU until it got a response.
+# What must hold: the scheduler waits for the response or for its own deadline, and time advances.
 cluster: { masters: 3, agents: 3 }
 workload:
   - service: { name: web, instances: 4 }

@@ -1,6 +1,7 @@
-# What breaks: one record rots on each of two masters, in different places, while the third is off.
-# What must hold: neither record held a vote that is still needed, so both masters keep theirs. Each
-# fetches from the other what it lost, they elect a leader between them, and nothing is lost.
+# What breaks: one record is corrupted on each of two masters, in different places, while the third
+# is off.
+# What must hold: neither record held a vote that is still needed, so both masters may still vote.
+# Each fetches what it lost from the other, they elect a leader, and nothing is lost.
 cluster:
   kind: log
   masters: 3

@@ -1,6 +1,6 @@
 # What breaks: the leader's disk is full for five minutes.
-# What must hold: it stops, another master takes over at once, and with space it comes back as a
-# follower and catches up; no task notices.
+# What must hold: the leader stops, and another master takes over immediately. Once there is space,
+# the old leader returns as a follower and catches up. No task is affected.
 cluster: { masters: 3, agents: 5 }
 workload:
   - service: { name: web, instances: 10 }

@@ -1,8 +1,8 @@
-# What breaks: an fsync fails once on a master's disk, and the kernel marks the pages clean, so
-# that the next fsync says "all is well" ("Can Applications Recover from fsync Failures?", ATC
-# 2020).
-# What must hold: the node stops at the first error and acknowledges nothing that the disk may not
-# have; it never tries again on the same file. The others go on; it returns with what is on disk.
+# What breaks: an fsync fails once on a master's disk, and the kernel marks the pages clean, so that
+# the next fsync reports success ("Can Applications Recover from fsync Failures?", ATC 2020).
+# What must hold: the node stops at the first error, acknowledges nothing that may not be on disk,
+# and never retries on the same file. The other masters continue, and the node restarts from what is
+# on its disk.
 seed: 9
 cluster:
   masters: 3
@@ -15,7 +15,7 @@ faults:
   - { when: leader-serves, after: 10s, disk: { of: follower, fail_sync: true } }
   - { when: leader-serves, after: 10s, crash: agent-3, for: 200ms }
   - { when: halted, nth: 2, after: 5s, start: all masters }
-  # Now only what is on the disks counts. (Agents notice by the silence: nothing says goodbye.)
+  # Now only what is on the disks counts. (Agents notice only the missing heartbeats.)
   - { at: 25s, power_cut: all masters, for: 1s }
 liveness: { after: 40s, within: 120s }
 expect:

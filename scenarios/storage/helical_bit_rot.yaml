@@ -1,7 +1,7 @@
-# What breaks: records rot on one replica after the other, each time another part of the journal on
-# another minority (protocol-aware recovery; TigerBeetle's helical fault).
-# What must hold: what rots is never served: the replica gives its vote back, is fenced in anew and
-# repaired from its peers, and everything acknowledged survives.
+# What breaks: records are corrupted on one replica at a time, each time in another part of the
+# journal on another minority (protocol-aware recovery; TigerBeetle's helical fault).
+# What must hold: corrupt data is never used. The replica stops voting, is readmitted as a new
+# incarnation and is repaired from its peers. Everything that was acknowledged survives.
 cluster:
   kind: log
   masters: 5

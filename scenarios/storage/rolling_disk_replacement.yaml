@@ -1,7 +1,7 @@
-# What breaks: a second master loses its disk while the first one that did is still catching up,
-# then a third, so that never more than two of five may not vote.
-# What must hold: each waits until a quorum has admitted it again and it has caught up; none votes
-# too early, none panics, and every acknowledged write survives (f556a55f0).
+# What breaks: a second master loses its disk while the first is still catching up, and then a
+# third, so that at most two of five are unable to vote at any time.
+# What must hold: each waits until a quorum has readmitted it and it has caught up. None votes too
+# early or panics, and every acknowledged write survives.
 cluster:
   kind: log
   masters: 5

@@ -1,5 +1,5 @@
 # What breaks: MESOS-1038. The leader's write is stored by all masters, but every answer to it is
-# lost, so that the write times out; heartbeats go on.
+# lost, so that the write times out; heartbeats continue.
 # What must hold: the outcome of the write is unknown, so the leader steps down. The next leader
 # finds the value, and never uses its position for another one.
 cluster:

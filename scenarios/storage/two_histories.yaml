@@ -1,8 +1,10 @@
 # What breaks: a whole host is replaced by an older copy while the only master with the newer writes
-# is off. No running master can notice: the older copy and the master that was off before continue
-# without them, and write other values at positions that the third master knows already.
-# What must hold: no log survives that, but two histories must never live on side by side. When the
-# third master returns, the leader stops, and there is no leader until an operator has chosen.
+# is off. No running master can notice: the older copy and the master that was off earlier continue
+# without these writes, and write other values at positions that the third master has already
+# learned.
+# What must hold: no log can survive that, but two histories must never continue side by side. When
+# the third master returns, the leader stops, and there is no leader until an operator has chosen a
+# history.
 cluster:
   kind: log
   masters: 3

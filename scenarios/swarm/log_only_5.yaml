@@ -1,7 +1,7 @@
-# What breaks: everything that can break under a bare replicated log of five masters, at random, a
-# part of it in each seed: processes, hosts, disks, clocks and the network.
-# What must hold: one value for each position, acknowledged values survive, what a replica
-# promised, accepted and learned never goes back, and a healed cluster appends again.
+# What breaks: everything that can break under a bare replicated log of five masters: processes,
+# hosts, disks, clocks and the network. Each seed uses a random subset of these faults.
+# What must hold: each position has one value, and acknowledged values survive. What a replica has
+# promised, accepted and learned never regresses, and a healed cluster appends again.
 cluster:
   kind: log
   masters: 5

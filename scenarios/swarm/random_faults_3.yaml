@@ -1,13 +1,14 @@
-# What breaks: everything that can break under a whole cluster of three masters and twenty agents, at
-# random, a part of it in each seed: processes, hosts, disks, clocks, connections and the network.
-# Schedulers and executors die, frameworks end and begin anew, services shrink and grow, while tasks
-# run, resources are reserved and volumes are made. Operators drain, deactivate and reactivate
-# agents, give them up forever, take machines down and up again, tear frameworks down, set quotas
-# and weights, and reserve resources themselves.
-# What must hold: at every moment every invariant of log, registry, offers, tasks and operations,
-# and everything that was reported to schedulers and operators. Once all faults are over, the
-# cluster converges: a leader, all agents, frameworks, instances, jobs and outcomes of operations,
-# one view of them, and an answer to every request. Then nothing happens any more.
+# What breaks: everything that can break in a whole cluster of three masters and twenty agents:
+# processes, hosts, disks, clocks, connections and the network. Each seed uses a random subset of
+# these faults. Schedulers and executors die, frameworks are torn down and recreated, and services
+# scale up and down, while tasks run, resources are reserved and volumes are created. Operators
+# drain, deactivate and reactivate agents, mark them gone, take machines down and up again, tear
+# frameworks down, set quotas and weights, and reserve resources themselves.
+# What must hold: at every moment, every invariant of the log, registry, offers, tasks and
+# operations, and everything that was reported to schedulers and operators. Once all faults are
+# healed, the cluster converges: it has a leader, all nodes agree on all agents, frameworks,
+# instances, jobs and outcomes of operations, and every request has a response. After that, nothing
+# changes.
 cluster:
   masters: 3
   spare_masters: 6

@@ -1,6 +1,7 @@
 # What breaks: everything that `random_faults_3.yaml` breaks, while the cluster is upgraded from the
-# oldest release: masters, then agents. Besides, random processes are upgraded, and go back again.
-# What must hold: what holds there, and nodes of both releases read each other's messages and files.
+# oldest release: masters, then agents. In addition, random processes are upgraded and downgraded.
+# What must hold: the same as in that scenario, and nodes of both releases read each other's
+# messages and files.
 cluster:
   release: oldest
   masters: 3

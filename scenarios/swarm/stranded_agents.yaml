@@ -1,6 +1,6 @@
-# What breaks: agents are cut off from the leader, repeatedly and for long. Other faults are
-# rare enough that a leader lasts until it hands over, and messages are lost and late meanwhile.
-# What must hold: every promise, with masters and agents of two releases.
+# What breaks: agents are cut off from the leader, repeatedly and for a long time. Other faults are
+# rare enough that a leader lasts until it hands over. Messages are lost and delayed meanwhile.
+# What must hold: every invariant, with masters and agents of two releases.
 cluster:
   masters: 3
   agents: 5

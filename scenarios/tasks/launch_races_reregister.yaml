@@ -1,8 +1,8 @@
-# What breaks: agents lose their connection at the very moment at which tasks are being launched
-# on them (MESOS-1696, MESOS-1715): the master's launch and the agent's re-registration cross, or
-# the launch is lost with the connection.
-# What must hold: whether the task runs is the agent's to say. The master never calls a task lost
-# that an agent runs or is about to run; what truly never arrived is launched again.
+# What breaks: agents lose their connection at the very moment at which tasks are being launched on
+# them (MESOS-1696, MESOS-1715): the master's launch and the agent's re-registration cross, or the
+# launch is lost with the connection.
+# What must hold: the agent decides whether the task runs. The master never reports a task as lost
+# that an agent runs or is about to run. A launch that really never arrived is repeated.
 seed: 21
 cluster:
   masters: 3

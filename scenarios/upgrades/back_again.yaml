@@ -1,7 +1,8 @@
-# What breaks: an upgrade is given up half-way. All masters and half of the agents run the new
-# release when everything goes back, agents first, as the guide says. Then the upgrade begins again.
-# What must hold: nodes of the former release read the files that the new one wrote, and no task ends
-# because of that.
+# What breaks: an upgrade is abandoned half-way. All masters and half of the agents run the new
+# release when everything is downgraded, agents first, as the manual describes. Then the upgrade
+# starts again.
+# What must hold: nodes of the previous release read the files that the new release wrote, and no
+# task is lost because of that.
 cluster:
   release: former
   masters: 3

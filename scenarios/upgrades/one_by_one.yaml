@@ -1,8 +1,8 @@
-# What breaks: nothing but the processes that an upgrade replaces. A cluster of the oldest release is
-# upgraded in the order of the guide: masters, agents, schedulers. Old executors run on under new
-# agents.
-# What must hold: nodes of both releases read each other's messages and files, no task ends because
-# of the upgrade, and no agent is taken for unreachable.
+# What breaks: only the processes that an upgrade replaces. A cluster of the oldest release is
+# upgraded in the documented order: masters, agents, schedulers. Old executors keep running under
+# new agents.
+# What must hold: nodes of both releases read each other's messages and files, no task is lost
+# because of the upgrade, and no agent is marked unreachable.
 cluster:
   release: oldest
   masters: 3

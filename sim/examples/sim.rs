@@ -1,5 +1,5 @@
-//! The simulator as a program of its own. Without the rest of the `tepui` binary, versions with
-//! planted bugs build quickly.
+//! The simulator as a standalone program. It builds faster than the whole `tepui` binary, which
+//! matters for mutation testing.
 
 use std::process::ExitCode;
 

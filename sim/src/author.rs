@@ -1,25 +1,24 @@
-//! Everything that the author of a scheduler needs: to write its decisions, and to run them against
-//! simulated failures. `sim/SCHEDULERS.md` is the tutorial, and `sim/own-scheduler` its example.
+//! The API for scheduler authors: write a scheduler's logic, and test it against simulated
+//! failures. `sim/SCHEDULERS.md` is the tutorial, and `sim/own-scheduler` is its example.
 //!
 //! | to | use |
 //! |---|---|
 //! | decide what to run | [`Logic`], which receives an [`Event`] and pushes each [`Action`] |
-//! | answer offers | [`Room`], [`TaskTemplate`], [`answer`], [`Interest`] |
+//! | respond to offers | [`Room`], [`TaskTemplate`], [`answer`], [`Interest`] |
 //! | send any other call | [`Call`] |
-//! | store its state | [`Action::Persist`], [`wire`] |
-//! | state its promises | [`Simulated`], [`Invariant`] |
+//! | store the scheduler's state | [`Action::Persist`], [`wire`] |
+//! | declare invariants | [`Simulated`], [`Invariant`] |
 //! | run scenarios | [`Schedulers`], with [`run_with`] in `main` and [`check()`] in tests |
 //! | run as several instances | [`replicated`] |
 //!
-//! # What later releases keep
-//! - Every item of this module stays, under its name.
-//! - [`Event`] gets no new variant, and its variants get no new field. So a `match` may be
-//!   exhaustive. New information arrives by a new provided method of [`Logic`] or of
+//! # Compatibility with later releases
+//! - Every item of this module keeps its name.
+//! - [`Event`] gets no new variant, and its variants get no new field, so a `match` may be
+//!   exhaustive. New information arrives through a new provided method of [`Logic`] or of
 //!   [`replicated::Replicated`], which a scheduler may ignore.
-//! - Every new method of a trait of this module is a provided method.
-//! - [`Action`], [`Call`] and [`Notice`], which a scheduler creates, may get new variants.
-//!   Structs such as [`Offer`] and [`TaskInfo`] may get new fields: create tasks with
-//!   [`TaskTemplate`].
+//! - Every new method of a trait in this module is a provided method.
+//! - [`Action`], [`Call`] and [`Notice`], which a scheduler creates, may get new variants. Structs
+//!   such as [`Offer`] and [`TaskInfo`] may get new fields, so create tasks with [`TaskTemplate`].
 
 pub use crate::check::check;
 #[doc(inline)]
@@ -44,7 +43,7 @@ pub use tepui_core::{
     time::{Now, Time, Wall},
 };
 
-/// Turns a scheduler's state into bytes, and back. Fields are identified by their order.
+/// Encodes and decodes a scheduler's state. Fields are identified by their order.
 pub mod wire {
     #[doc(inline)]
     pub use tepui_core::wire::{DecodeError, decode, encode};
@@ -52,9 +51,9 @@ pub mod wire {
 
 /// Schedulers that run as several instances, and keep their state in the masters' log.
 ///
-/// Such a scheduler implements [`Replicated`](replicated::Replicated) instead of [`Logic`].
-/// Its simulated [`Users`](replicated::Users) send requests and check its promises.
-/// [`Schedulers::with_replicated`] gives both a name for scenarios.
+/// Such a scheduler implements [`Replicated`](replicated::Replicated) instead of [`Logic`]. Its
+/// simulated [`Users`](replicated::Users) send requests and check its invariants.
+/// [`Schedulers::with_replicated`] registers both under a name that scenarios can use.
 pub mod replicated {
     #[doc(inline)]
     pub use crate::replicated::{AnswerOf, Context, OutputOf, Process, RequestOf, Users};

@@ -4,8 +4,7 @@
 use crate::time::SimTime;
 use tepui_core::time::{Now, Time, Wall};
 
-/// What a correct wall clock shows at the beginning of a run: 2026-01-01, so that time stamps look
-/// real.
+/// The correct wall clock time at the start of a run: 2026-01-01, so that timestamps look real.
 const WALL_START_MS: i64 = 1_767_225_600_000;
 
 /// How fast a perfect clock runs, as a fixed-point number with 32 fractional bits.
@@ -14,8 +13,8 @@ const RATE_ONE: u64 = 1 << 32;
 /// The clocks of one node.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
-    /// The simulated time at which the clock got its present rate, and what the monotonic clock
-    /// showed then.
+    /// The simulated time at which the clock's rate last changed, and the monotonic clock's reading
+    /// at that time.
     since: SimTime,
     mono_then: u64,
     rate: u64,
@@ -54,7 +53,7 @@ impl Clock {
     /// What the monotonic clock shows at the simulated time `now`.
     #[must_use]
     pub fn mono(&self, now: SimTime) -> Time {
-        assert!(now >= self.since, "nobody reads a clock in the past");
+        assert!(now >= self.since, "a clock is never read in the past");
         let elapsed = now.0 - self.since.0;
         let shown = if self.rate == RATE_ONE {
             elapsed

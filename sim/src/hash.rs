@@ -78,7 +78,7 @@ impl Visitor for TraceHash {
             let chunk: [u8; 8] = chunk.try_into().expect("chunks of eight");
             self.word(u64::from_le_bytes(chunk));
         }
-        // The rest, filled up with zeros. Copying it would cost a call for each text.
+        // Pad the remainder with zeros. Copying it would cost a function call for each string.
         let rest = chunks.remainder();
         let last = match bytes.last_chunk() {
             _ if rest.is_empty() => 0,

@@ -20,7 +20,7 @@ pub struct Host {
     /// The last process id that was assigned. After a reboot, ids are assigned from the beginning
     /// again (MESOS-9501).
     pub last_pid: u32,
-    /// Containers that ended with the last reboot. A check by process id reports them as alive,
+    /// Containers that died in the last reboot. A check by process id reports them as alive,
     /// because other processes have these ids now.
     pub ghosts: Vec<ContainerId>,
     /// Whether the host's disk is a copy of another host's.
@@ -48,7 +48,7 @@ pub struct HostConfig {
     pub launch: Duration,
     /// The time from the executor's request until the process runs.
     pub spawn: Duration,
-    /// The time from a signal until the process ends, if it obeys the signal.
+    /// The time from a signal until the process exits, unless it ignores the signal.
     pub die: Duration,
     /// The probability that a container or a process starts late.
     pub late: Chance,
@@ -73,12 +73,12 @@ impl Default for HostConfig {
 pub struct TaskProcess {
     /// Distinguishes processes that were started with the same task id.
     pub serial: u64,
-    /// Whether it ignores SIGTERM.
+    /// Whether the process ignores SIGTERM.
     pub stubborn: bool,
     /// Whether the process has started.
     pub has_started: bool,
     /// Whether its executor has received a request to kill the task.
-    pub is_to_end: bool,
+    pub is_kill_requested: bool,
     /// Whether a signal was sent to the process.
     pub is_signalled: bool,
 }

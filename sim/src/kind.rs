@@ -37,7 +37,7 @@ impl Visitor for Namer {
         false
     }
 
-    /// What is inside a list is not part of the name.
+    /// Stops at a list, because its items are not part of the name.
     fn list(&mut self, _: Option<usize>) -> Step {
         Err(Stop)
     }

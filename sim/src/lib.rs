@@ -1,7 +1,7 @@
-//! Seeded, deterministic simulator: replays YAML failure scenarios against the core.
+//! A seeded, deterministic simulator that runs YAML failure scenarios against the core.
 //!
-//! - To test a scheduler of your own against failures, start at [`author`]. That module is the API
-//!   of this crate, and later releases keep it. `sim/SCHEDULERS.md` is its tutorial.
+//! - To test your own scheduler against failures, start at [`author`]. That module is the stable
+//!   API of this crate, and `sim/SCHEDULERS.md` is its tutorial.
 //! - To write scenarios, read `sim/README.md`. They need no Rust.
 //!
 //! The other modules are public only for Tepui's own packages. They are hidden from this

@@ -16,7 +16,7 @@ use tepui_core::{agent, executor, log, master};
 /// What runs in a node.
 #[derive(Debug)]
 pub enum SimNode {
-    /// A bare replica of the log under a small state machine, in clusters of kind `log`.
+    /// A bare log replica with a minimal state machine, in clusters of kind `log`.
     Log(Box<LogReplica>),
     /// A master.
     Master(Box<MasterNode>),

@@ -26,24 +26,24 @@ impl NodeIndex {
 /// The state of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Process {
-    /// It runs.
+    /// The process is running.
     Up,
     /// The process was stopped by SIGSTOP. Its inputs are queued.
     Paused,
-    /// It is dead.
+    /// The process is dead.
     Down,
 }
 
-/// One process.
+/// One simulated process.
 #[derive(Debug)]
 pub struct Node {
-    /// Such as `master-1`.
+    /// The node's name, such as `master-1`.
     pub name: String,
-    /// What it is for.
+    /// The kind of process.
     pub role: Role,
     /// Whether the process runs, is stopped or is dead.
     pub process: Process,
-    /// Whether the node's host has power. If it has none, connections time out. If it has, the
+    /// Whether the node's host has power. Without power, connections time out. With power, the
     /// connections of a dead process are reset.
     pub host_up: bool,
     /// How often the process has started. Events that were planned for an earlier process are
@@ -55,9 +55,9 @@ pub struct Node {
     pub spec: Spec,
     /// The release of Tepui that the node runs. It decides the format of messages and files.
     pub format: Format,
-    /// Its clocks.
+    /// The node's monotonic clock and wall clock.
     pub clock: Clock,
-    /// Its disk.
+    /// The node's disk.
     pub disk: Disk,
     /// The containers on an agent's host.
     pub host: Host,
@@ -68,15 +68,14 @@ pub struct Node {
     pub backlog: VecDeque<Delivery>,
     /// Connections that this node opened. They are few, so a list is enough.
     pub outbound: Vec<(Peer, crate::net::ConnectionKey)>,
-    /// Nodes to which this node opened a connection that it closed again before the other side
-    /// received the request to connect.
+    /// Connections that this node closed before its connection request reached the other side.
     pub cancelled: Vec<Peer>,
     /// Whether the node stays dead when all faults are healed at the end of a run, because the
     /// cluster must also work without it.
     pub written_off: bool,
-    /// The error because of which the process ended itself, if there was one.
+    /// The error that made the process halt, if any.
     pub halted: Option<String>,
-    /// Whether the process ended normally, or is a spare master that was not added yet. It is not
+    /// Whether the process exited normally, or is a spare master that was not added yet. It is not
     /// started while this is set.
     pub left: bool,
 }

@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 /// The number of buckets: one for each bit of a time.
 const BUCKETS: usize = 64;
 
-/// The most events for which an empty bucket keeps its memory.
+/// The maximum capacity, in events, that an empty bucket keeps allocated.
 const KEPT_MAX: usize = 1 << 14;
 
 /// The event queue of one run.
@@ -65,7 +65,7 @@ impl<E> Queue<E> {
         self.sort_in(at, event);
     }
 
-    /// Reports the present entries to a tracer, and all later changes.
+    /// Reports the current entries to a tracer, and all later changes.
     pub(crate) fn trace(&mut self, tracer: &Tracer) {
         let later = self.buckets.iter().flat_map(|bucket| &bucket.events);
         let due = self.due.iter().map(|_| self.last);
@@ -111,8 +111,8 @@ impl<E> Queue<E> {
         for (at, event) in events.drain(..) {
             self.sort_in(at, event);
         }
-        // Keep the memory of the empty bucket for later events. A burst passes through many
-        // buckets, so they must not all keep room for it.
+        // Reuse the empty bucket's memory for later events, unless it is large. A burst passes
+        // through many buckets, and they must not all keep that much memory.
         if events.capacity() <= KEPT_MAX {
             self.buckets[next].events = events;
         }

@@ -42,18 +42,18 @@ pub enum Entry {
 
 /// What a node was built from.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[expect(clippy::large_enum_variant, reason = "each is in a box of its own")]
+#[expect(clippy::large_enum_variant, reason = "the enum is always boxed")]
 pub enum Start {
     /// A master.
     Master {
-        /// Its configuration.
+        /// The node's configuration.
         config: master::Config,
-        /// What was on its disk.
+        /// The state that the master recovered from its disk.
         recovered: log::Recovered,
     },
     /// An agent.
     Agent {
-        /// Its configuration.
+        /// The node's configuration.
         config: agent::Config,
         /// The `AgentInfo` with which the agent registers.
         info: AgentInfo,
@@ -62,7 +62,7 @@ pub enum Start {
     },
     /// An executor.
     Executor {
-        /// Its configuration.
+        /// The node's configuration.
         config: executor::Config,
         /// Its framework, executor and container.
         identity: executor::Identity,
@@ -72,7 +72,7 @@ pub enum Start {
     /// A framework's scheduler. Its configuration is in the node's
     /// [`FrameworkSpec`](crate::machine::FrameworkSpec).
     Framework {
-        /// What was on its disk.
+        /// The state that the master recovered from its disk.
         writes: Vec<scheduler::Write>,
     },
 }

@@ -37,13 +37,14 @@ impl Applied {
         Arc::from(wire::encode(self))
     }
 
-    /// Replaces the state by that of a snapshot.
+    /// Replaces the state with a snapshot.
     ///
     /// # Panics
-    /// If the bytes are not the snapshot at position `through`. Then the log has returned other
-    /// bytes than it was given.
+    /// If the bytes are not the snapshot at position `through`, which means that the log has
+    /// corrupted them.
     pub fn install(&mut self, through: Position, state: &[u8]) {
-        let snapshot: Applied = wire::decode(state).expect("the log gives back what it was given");
+        let snapshot: Applied =
+            wire::decode(state).expect("the log returns the bytes that it was given");
         assert_eq!(
             snapshot.through, through,
             "a snapshot covers what it says it covers"
@@ -55,8 +56,8 @@ impl Applied {
 /// One replica.
 #[derive(Debug)]
 pub struct LogReplica {
-    /// The core's part.
+    /// The replica's log, from the core.
     pub node: log::Node,
-    /// The state machine above it.
+    /// The state machine that applies the log's entries.
     pub applied: Applied,
 }

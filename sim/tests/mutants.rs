@@ -1,5 +1,5 @@
-//! Checks that the patches with planted bugs still apply to the source. They are tested only now
-//! and then, and until that time nobody would notice that a patch does not apply any more.
+//! Checks that the mutant patches still apply to the source. The mutants are run only occasionally,
+//! so an outdated patch would otherwise go unnoticed.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -92,7 +92,7 @@ fn every_planted_bug_fits_the_tree() {
         unfit.extend(faults(&patch).iter().map(|why| format!("{name}: {why}")));
         count += 1;
     }
-    assert!(unfit.is_empty(), "make these patches anew: {unfit:#?}");
+    assert!(unfit.is_empty(), "regenerate these patches: {unfit:#?}");
     assert!(count >= 122, "only {count} patches were found");
 }
 

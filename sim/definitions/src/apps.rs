@@ -1,5 +1,6 @@
-//! Prepares the workload `apps`, with its steps and its demands.
+//! Prepares the `apps` workload of a scenario, with its steps and assertions.
 
+use crate::DefinitionError;
 use crate::copy::{Copy, defects, existing_instances, open_agents};
 use crate::sources::{self, Source};
 use crate::{START, bad, refusals, validator};
@@ -17,18 +18,18 @@ use tepui_sim::scenario::{AppStep, Apps, BadSetting, Behaviour, Scenario, apply,
 use tepui_sim_schedulers::own::{AppOrder, AppScript, AppSettings, ExistingInstances};
 use tepui_workload::SecretVersions;
 
-/// Reads an app, a pod, a group or a list of them.
+/// Parses an app, a pod, a group or a list of them.
 ///
 /// # Errors
-/// Each field that Marathon's API cannot read. The scheduler's own rules are not checked.
-pub fn apps(json: &Value) -> Result<Vec<App>, String> {
-    tepui_formats::apps(json).map_err(|error| error.to_string())
+/// Lists each field that Marathon's API cannot parse. The scheduler's own rules are not checked.
+pub fn apps(json: &Value) -> Result<Vec<App>, DefinitionError> {
+    tepui_formats::apps(json).map_err(|error| DefinitionError::InvalidApp(error.to_string()))
 }
 
 /// Reads and validates the definitions of one scenario, in the order in which they are listed.
 struct Reader {
     validator: Services,
-    /// The ids of all apps so far.
+    /// The ids of all apps that were read so far.
     names: Vec<String>,
     secrets: BTreeMap<String, u64>,
     hints: Vec<String>,
@@ -89,7 +90,7 @@ impl Reader {
         answer.map(drop)
     }
 
-    /// The id of an app that the scenario names under `key`.
+    /// Resolves an app name that appears under the scenario key `key`.
     fn id(&self, key: &str, name: &str) -> Result<PathId, String> {
         let id = PathId::parse(name).ok();
         let id = id.filter(|id| self.names.iter().any(|known| known == id.as_str()));
@@ -97,7 +98,7 @@ impl Reader {
     }
 }
 
-/// The behaviour of each app, from the first of `lists` that has one.
+/// Looks up the behaviour of each app. The first of `lists` with a matching entry wins.
 fn behaviours(
     ids: Vec<PathId>,
     lists: &[&BTreeMap<String, Behaviour>],
@@ -137,7 +138,8 @@ fn script(scenario: &Scenario, entry: &Apps, directory: &Path) -> Result<AppScri
         secrets: BTreeMap::new(),
         hints: Vec::new(),
     };
-    let sources = sources::collect(directory, &entry.files, &entry.definitions)?;
+    let sources = sources::collect(directory, &entry.files, &entry.definitions)
+        .map_err(|error| error.to_string())?;
     if let Some(job) = sources.iter().find(|source| source.is_job()) {
         return Err(job.error("this is a job: list it in the workload `jobs`"));
     }
@@ -166,7 +168,7 @@ fn script(scenario: &Scenario, entry: &Apps, directory: &Path) -> Result<AppScri
     Ok(script)
 }
 
-/// Adds the steps and the demands.
+/// Adds the scenario's steps and assertions for apps.
 fn add_steps(
     scenario: &Scenario,
     entry: &Apps,
@@ -178,7 +180,8 @@ fn add_steps(
         let AppStep::Deploy(step) = step else {
             continue;
         };
-        let mut sources = sources::collect(directory, &step.files, &step.definitions)?;
+        let mut sources = sources::collect(directory, &step.files, &step.definitions)
+            .map_err(|error| error.to_string())?;
         sources::check_step(scenario, &sources, &step.behave)?;
         sources.retain(|source| !source.is_job());
         if !sources.is_empty() {
@@ -190,7 +193,8 @@ fn add_steps(
             }
         }
     }
-    // A step may name an app that a step further down in the file deploys earlier.
+    // A step may refer to an app that is deployed by a step that runs earlier but appears later in
+    // the file.
     for (index, step) in sources::steps(scenario) {
         let order = match step {
             AppStep::Deploy(_) => continue,
@@ -213,7 +217,7 @@ fn add_steps(
     Ok(())
 }
 
-/// Checks `placed`, and leaves only the placed instances in the first definitions.
+/// Validates `placed`, and reduces the initial definitions to the placed instances.
 fn place(
     scenario: &Scenario,
     entry: &Apps,
@@ -244,7 +248,7 @@ fn place(
     for change in &mut script.first {
         change.each_app(&mut |app| {
             let mut placed = script.placed.get(&app.id).map_or(0, Vec::len) as u32;
-            // For such an app, any number above zero means one instance on each agent.
+            // For an `every_agent` app, any count above zero means one instance on each agent.
             if app.every_agent && placed > 0 {
                 placed = app.instances.max(1);
             }
@@ -253,7 +257,7 @@ fn place(
                 let count = counted(&app.instances, "instance");
                 too_many = Some(format!("placed: {id} has {count}, not {placed}"));
             } else if placed < app.instances {
-                // The placed instances may be fewer than its bounds allow.
+                // The number of placed instances may be below the app's autoscaling minimum.
                 let rest = match app.autoscale {
                     Some(_) => AppChange::Replace(Arc::new(app.clone())),
                     None => AppChange::Scale(app.instances),

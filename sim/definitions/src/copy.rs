@@ -1,4 +1,4 @@
-//! Prepares a run that begins with the copy of a real cluster (`cluster.copy`).
+//! Prepares a run that starts from a snapshot of a real cluster (`cluster.copy`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,15 +11,16 @@ use tepui_sim::run::{InitialAgent, InitialContainer, InitialScheduler, InitialSt
 use tepui_sim::scenario::{Scenario, Workload};
 use tepui_sim_schedulers::own::{Condition, Defects, Existing, ExistingInstances};
 
-/// A copy in which only the scheduler of apps has tasks. All other work is load.
+/// A cluster snapshot in which only the app scheduler has tasks. All other work only occupies
+/// resources.
 pub(crate) struct Copy {
     pub export: Export,
-    /// The scheduler as a new leader begins.
+    /// The app scheduler, in the state in which a new leader would restore it.
     pub services: Option<Services>,
 }
 
 impl Copy {
-    pub fn of(scenario: &Scenario) -> Result<Option<Copy>, String> {
+    pub(crate) fn of(scenario: &Scenario) -> Result<Option<Copy>, String> {
         let Some(document) = &scenario.cluster.copy else {
             return Ok(None);
         };
@@ -33,7 +34,8 @@ impl Copy {
             .map(|apps| apps.restore(export.taken_at))
             .transpose()
             .map_err(|why| why.to_string())?;
-        // No program could be simulated for them. The scheduler would kill them at once.
+        // Drop the tasks for which no program can be simulated. The scheduler would kill them
+        // immediately.
         export.retain_tasks(&|_, task| {
             let id = Task::instance_of(&task.id);
             services.as_ref().is_some_and(|all| all.task(&id).is_some())
@@ -84,7 +86,11 @@ impl Copy {
             let executor = key.and_then(|key| executors.get(&key)).map(|one| {
                 Arc::new(ExecutorInfo {
                     executor_id: one.id.clone(),
-                    framework_id: framework.info.id.clone().expect("a copy has the ids"),
+                    framework_id: framework
+                        .info
+                        .id
+                        .clone()
+                        .expect("a snapshot contains the ids"),
                     command: CommandInfo::default(),
                     resources: one.resources.clone(),
                     name: String::new(),
@@ -121,7 +127,7 @@ impl Copy {
     }
 }
 
-/// The instances of `services` that run in `export`.
+/// Lists the app instances that are running in the snapshot.
 #[must_use]
 pub fn existing_instances(export: &Export, services: &Services) -> ExistingInstances {
     let mut instances = ExistingInstances::new();
@@ -148,7 +154,7 @@ pub fn existing_instances(export: &Export, services: &Services) -> ExistingInsta
     instances
 }
 
-/// What makes tasks fail in `export`, and so will in a run.
+/// Finds the conditions that make tasks fail in the snapshot, so that the run can reproduce them.
 #[must_use]
 pub fn defects(export: &Export, services: &Services) -> Defects {
     let mut defects = Defects::default();
@@ -168,7 +174,7 @@ pub fn defects(export: &Export, services: &Services) -> Defects {
     defects
 }
 
-/// The agents on which the scheduler would start tasks if they had room.
+/// The agents on which the scheduler would start tasks, given enough free capacity.
 pub(crate) fn open_agents(export: &Export) -> Vec<tepui_workload::Agent> {
     let mut open = Vec::new();
     for (id, agent) in &export.agents {
@@ -180,7 +186,7 @@ pub(crate) fn open_agents(export: &Export) -> Vec<tepui_workload::Agent> {
 }
 
 pub(crate) fn initial_state(scenario: &Scenario) -> Result<InitialState, String> {
-    let copy = Copy::of(scenario)?.expect("the caller looked");
+    let copy = Copy::of(scenario)?.expect("the caller checked that the agent exists");
     let export = &copy.export;
     let mut state = InitialState {
         wall: export.taken_at,
@@ -197,7 +203,11 @@ pub(crate) fn initial_state(scenario: &Scenario) -> Result<InitialState, String>
         });
         state.scheduler = Some(InitialScheduler {
             name: name.ok_or("it has apps: add `apps: {}` to the workload")?,
-            framework_id: framework.info.id.clone().expect("a copy has the ids"),
+            framework_id: framework
+                .info
+                .id
+                .clone()
+                .expect("a snapshot contains the ids"),
             framework: Arc::clone(&framework.info),
             entries: apps.entries(),
         });

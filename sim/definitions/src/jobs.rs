@@ -1,5 +1,6 @@
-//! Prepares the workload `jobs`, with its steps and its demands.
+//! Prepares the `jobs` workload of a scenario, with its steps and assertions.
 
+use crate::DefinitionError;
 use crate::sources::{self, Source};
 use crate::{START, bad, validator};
 use serde_json::Value;
@@ -15,12 +16,13 @@ use tepui_sim::scenario::{AppStep, BadSetting, Behaviour, Jobs, Scenario, apply}
 use tepui_sim_schedulers::own::{JobScript, JobSettings, JobVersion};
 use tepui_workload::SecretVersions;
 
-/// Reads a job.
+/// Parses a job.
 ///
 /// # Errors
-/// The first field that Chronos' API cannot read.
-pub fn job(json: &Value) -> Result<Job, String> {
-    Ok(with_hints(json)?.0)
+/// Reports the first field that Chronos' API cannot parse.
+pub fn job(json: &Value) -> Result<Job, DefinitionError> {
+    let (job, _) = with_hints(json).map_err(DefinitionError::InvalidJob)?;
+    Ok(job)
 }
 
 fn with_hints(json: &Value) -> Result<(Job, Hints), String> {
@@ -35,7 +37,7 @@ fn with_hints(json: &Value) -> Result<(Job, Hints), String> {
     Ok((job, hints))
 }
 
-/// Reads jobs, each with its behaviour from the first of `lists` that has one.
+/// Parses jobs and looks up the behaviour of each. The first of `lists` with a matching entry wins.
 fn read(
     validator: &mut tepui_jobs::Jobs,
     sources: &[Source],
@@ -81,7 +83,8 @@ pub(crate) fn logic(
 
 fn script(scenario: &Scenario, entry: &Jobs, directory: &Path) -> Result<JobScript, String> {
     let mut validator = validator(&Config::default());
-    let sources = sources::collect(directory, &entry.files, &entry.definitions)?;
+    let sources = sources::collect(directory, &entry.files, &entry.definitions)
+        .map_err(|error| error.to_string())?;
     if let Some(other) = sources.iter().find(|source| !source.is_job()) {
         return Err(other.error("a job has a \"name\" and no \"id\": list apps in `apps`"));
     }
@@ -92,7 +95,8 @@ fn script(scenario: &Scenario, entry: &Jobs, directory: &Path) -> Result<JobScri
         let AppStep::Deploy(step) = step else {
             continue;
         };
-        let mut sources = sources::collect(directory, &step.files, &step.definitions)?;
+        let mut sources = sources::collect(directory, &step.files, &step.definitions)
+            .map_err(|error| error.to_string())?;
         sources::check_step(scenario, &sources, &step.behave)?;
         sources.retain(Source::is_job);
         if !sources.is_empty() {

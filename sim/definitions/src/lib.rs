@@ -1,7 +1,7 @@
-//! Reads Marathon's and Chronos' files for the simulator.
+//! Loads Marathon app definitions and Chronos job definitions for the simulator.
 //!
-//! The readers are those of the two APIs. Each definition is also sent to a scheduler that has no
-//! cluster, so that a scenario with an invalid one is refused before it runs.
+//! It uses the same parsers as the two REST APIs. Each definition is also submitted to a scheduler
+//! without a cluster, so that a scenario with an invalid definition is rejected before it runs.
 
 mod apps;
 mod copy;
@@ -20,6 +20,25 @@ use tepui_core::scheduler::replicated::{Entries, Replicated};
 use tepui_core::time::{Now, Time, Wall};
 use tepui_sim::framework::Schedulers;
 use tepui_sim::scenario::BadSetting;
+
+/// Why definitions of apps or jobs cannot be loaded.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DefinitionError {
+    /// A file cannot be read, or is neither JSON nor YAML.
+    #[error("{path}: {reason}")]
+    File {
+        /// The file's path.
+        path: String,
+        /// What is wrong with the file.
+        reason: String,
+    },
+    /// Marathon's API cannot parse the definition of an app, a pod or a group.
+    #[error("{0}")]
+    InvalidApp(String),
+    /// Chronos' API cannot parse the definition of a job.
+    #[error("{0}")]
+    InvalidJob(String),
+}
 
 /// The start of every run: 2026-01-01T00:00:00Z.
 const START: Now = Now {

@@ -4,7 +4,7 @@ use crate::sources::Source;
 use tepui_services::{Error, Problem};
 use tepui_sim_schedulers::own::refusal;
 
-/// The refusal, with advice for a scenario in place of advice for a real scheduler.
+/// Formats the scheduler's error, replacing advice for operators with advice for scenario authors.
 pub(crate) fn text(mut error: Error) -> String {
     if let Error::Invalid(problems) = &mut error {
         for problem in problems {
@@ -17,8 +17,8 @@ pub(crate) fn text(mut error: Error) -> String {
     refusal(&error)
 }
 
-/// The refusal of one change that has an app from each of `sources`. It names the first source
-/// that is invalid.
+/// Formats the error for a change that combines the apps of all `sources`. The message names the
+/// first invalid source.
 pub(crate) fn of_apps(sources: &[&Source], error: Error) -> String {
     if let [only] = sources {
         return only.error(&text(error));

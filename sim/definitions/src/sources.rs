@@ -1,5 +1,6 @@
 //! Collects the definitions of a workload or a step, and finds their behaviours.
 
+use crate::DefinitionError;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -12,19 +13,19 @@ use tepui_sim::units::Chance;
 
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
-/// So many hints of one workload are shown.
+/// The maximum number of hints that are shown for one workload.
 const HINTS_MAX: usize = 20;
 
 /// One app, group or job.
 pub struct Source {
-    /// Its file or its place in the scenario, for errors.
+    /// The file name or the position in the scenario, for error messages.
     pub origin: String,
     /// The definition.
     pub json: Value,
 }
 
 impl Source {
-    /// As for `tepui run`, a job has a name and no id.
+    /// Whether this is a job. As in `tepui run`, a job has a `name` and no `id`.
     #[must_use]
     pub fn is_job(&self) -> bool {
         tepui_formats::is_job(&self.json)
@@ -34,8 +35,8 @@ impl Source {
         format!("{}: {why}", self.origin)
     }
 
-    /// Adds the API's hints and the misspelt keys to `all`. Simulated agents would start any task,
-    /// so one that real agents refuse is an error.
+    /// Adds the API's hints and any misspelt keys to `all`. Returns an error for a task that real
+    /// agents would reject, because simulated agents would start it anyway.
     pub(crate) fn keep_hints(&self, new: Hints, all: &mut Vec<String>) -> Result<(), String> {
         if let Some(obstacle) = new.obstacle() {
             return Err(self.error(obstacle));
@@ -56,7 +57,7 @@ fn read(path: &Path) -> Result<Vec<Value>, String> {
     let file = File::open(path).map(|file| file.take(FILE_BYTES_MAX + 1));
     let read = file.and_then(|mut file| file.read_to_end(&mut bytes));
     match read.map_err(|error| format!("cannot be read: {error}"))? as u64 {
-        0..=FILE_BYTES_MAX => tepui_documents::read(&bytes),
+        0..=FILE_BYTES_MAX => tepui_documents::read(&bytes).map_err(|error| error.to_string()),
         _ => Err("it is over the limit of 64 MiB".into()),
     }
 }
@@ -69,11 +70,14 @@ pub fn collect(
     directory: &Path,
     files: &[String],
     inline: &[Value],
-) -> Result<Vec<Source>, String> {
+) -> Result<Vec<Source>, DefinitionError> {
     let mut documents = Vec::new();
     for path in files.iter().map(|file| directory.join(file)) {
         let origin = path.display().to_string();
-        let all = read(&path).map_err(|why| format!("{origin}: {why}"))?;
+        let all = read(&path).map_err(|reason| DefinitionError::File {
+            path: origin.clone(),
+            reason,
+        })?;
         documents.extend(all.into_iter().map(|json| (origin.clone(), json)));
     }
     documents.extend(inline.iter().map(|one| ("definitions".into(), one.clone())));
@@ -98,8 +102,8 @@ pub(crate) fn steps(scenario: &Scenario) -> impl Iterator<Item = (usize, &AppSte
     })
 }
 
-/// Checks that the scenario has a scheduler for each definition of a step, and that each key of
-/// `behave` names something in it.
+/// Checks that the scenario has a scheduler for each definition in a step, and that each key of the
+/// step's `behave` matches one of these definitions.
 pub(crate) fn check_step(
     scenario: &Scenario,
     sources: &[Source],
@@ -120,7 +124,7 @@ pub(crate) fn check_step(
             let key = if is_job { "jobs" } else { "apps" };
             return Err(source.error(&format!("add `{key}: {{}}` to the workload")));
         }
-        let error = |why: String| source.error(&why);
+        let error = |why: DefinitionError| source.error(&why.to_string());
         match is_job {
             true => names.push(crate::job(&source.json).map_err(error)?.name.to_string()),
             false => {
@@ -132,7 +136,7 @@ pub(crate) fn check_step(
     check_behave(behave, &names)
 }
 
-/// The keys of `behave` that apply to an app or a job, the nearest first.
+/// The keys of `behave` that apply to an app or a job, the most specific first.
 fn keys(name: &str) -> impl Iterator<Item = &str> {
     let groups = name.rmatch_indices('/').map(|(end, _)| &name[..end.max(1)]);
     [name].into_iter().chain(groups).chain(["*"])
@@ -165,7 +169,7 @@ pub(crate) fn check_behave(
     Ok(())
 }
 
-/// The error for a name under `key` that is not one of `names`.
+/// Builds the error message for an unknown name under `key`, with a suggestion from `names`.
 pub(crate) fn unknown(key: &str, name: &str, names: &[String]) -> String {
     let near = nearest(name, names.iter().map(String::as_str));
     let hint = near.map_or(String::new(), |near| format!(": did you mean '{near}'?"));

@@ -1,36 +1,36 @@
-//! Finds the chain of causes: walks back from the failure, one event at a time.
+//! Finds the causal chain of a failure by walking backwards from it, one event at a time.
 //!
 //! There are four kinds of links:
-//! - An input follows from the event that sent the message, set the timer or began the write.
-//! - A timeout follows from the fault that has kept the other node silent.
-//! - Offers, timers and writes only permit a node to act. Then the cause is the last event on that
+//! - An input is caused by the event that sent the message, set the timer or started the write.
+//! - A timeout is caused by the fault that made the other node unresponsive.
+//! - Offers, timers and writes only allow a node to act. The cause is then the last event on that
 //!   node about the same task.
-//! - A node that repeats the state of a task does so because of the event in which it stored it.
+//! - When a node repeats the state of a task, the cause is the event in which it stored that state.
 
 use crate::text::HISTORY_SHOWN;
 use crate::words::{belongs, moment, words};
 use crate::{Band, Event, Failure, Input, Role, State, Story, Weight};
 use std::collections::BTreeSet;
 
-/// The most links that are followed, and the most events of a history.
+/// The maximum number of links in a chain, and of events in a history.
 const LINKS_MAX: usize = 300;
 const HISTORY_MAX: usize = 30;
-/// The most ids and the most nodes that are listed as concerned.
+/// The maximum number of ids, and of nodes, that are listed as involved in a failure.
 const THINGS_MAX: usize = 6;
-/// A shorter gap between two messages is no silence.
+/// The shortest gap between two messages that counts as an interruption, in nanoseconds.
 const SILENCE_MIN: u64 = 200_000_000;
 
-/// How a failure came about. Numbers are indices of the story's events and nodes.
+/// The causes of a failure. Numbers are indices into the story's events and nodes.
 #[derive(Clone, Debug, Default)]
 pub struct Explanation {
     /// The tasks, apps and other ids that the failure names.
     pub ids: Vec<String>,
     /// The nodes that the failure names.
     pub nodes: Vec<usize>,
-    /// From the first cause to the failure. The text says how an event follows from the one before,
-    /// if that is not a message, a timer or a write.
+    /// The events from the root cause to the failure. The string explains the link to the previous
+    /// event, unless that link is a message, a timer or a write.
     pub chain: Vec<(usize, String)>,
-    /// The last events about the things concerned, and the faults of the nodes in the chain.
+    /// The last events about the ids and nodes involved, and the faults of the nodes in the chain.
     pub history: Vec<usize>,
 }
 
@@ -51,8 +51,10 @@ impl Story {
         }
         let mut all = self.ids_in(&failure.found);
         all.extend(failure.subject.clone());
-        // If the failure names only an app, its event names the task.
-        if let Some(event) = failure.event.filter(|_| all.iter().all(|id| is_group(id))) {
+        // If the failure message names only an app, take the task id from the failing event.
+        if all.iter().all(|id| is_group(id))
+            && let Some(event) = failure.event
+        {
             let event = &self.events[event];
             let texts = std::iter::once(&event.text).chain(&event.notes);
             let mut tasks = texts.flat_map(|text| self.ids_in(text));
@@ -77,7 +79,7 @@ impl Story {
         explanation
     }
 
-    /// The event that caused the failure, or else the last event about the things concerned.
+    /// The event that caused the failure, or else the last event about the ids and nodes involved.
     fn last_link(&self, failure: &Failure, about: &Explanation, end: usize) -> Option<usize> {
         let last = |test: &dyn Fn(&Event) -> bool| self.events[..end].iter().rposition(test);
         let is_notable = |event: &Event| event.weight == Weight::Notable && event.node.is_some();
@@ -103,9 +105,11 @@ impl Story {
     fn chain(&self, last: usize, mut focus: Option<String>) -> Vec<(usize, String)> {
         let mut chain = Vec::new();
         let mut next = Some(last);
-        // The state of the task in the message by which the walk came to this event.
+        // The task state in the message that the walk followed to reach this event.
         let mut sent: Option<&str> = None;
-        while let Some(index) = next.filter(|_| chain.len() < LINKS_MAX) {
+        while chain.len() < LINKS_MAX
+            && let Some(index) = next
+        {
             let stored = focus
                 .as_ref()
                 .zip(sent)
@@ -115,7 +119,7 @@ impl Story {
             let (cause, how) = stored.or_else(|| self.cause_of(index, &mut focus)).unzip();
             let text = &self.events[index].text;
             sent = focus.as_ref().and_then(|id| state_in(text, id));
-            // How a task came to run explains nothing, but why this was sent again may.
+            // A task's normal startup explains nothing, but the reason for resending its state may.
             let normal = ["TASK_STAGING", "TASK_STARTING", "TASK_RUNNING"];
             sent = sent.filter(|state| !is_repeated && !normal.contains(state));
             chain.push((index, how.unwrap_or_default()));
@@ -125,8 +129,8 @@ impl Story {
         chain
     }
 
-    /// The first of the events before `index` in which its node had a task in this state. `None` if
-    /// the input of the event has the state itself.
+    /// Finds the first event before `index` in which the same node had the task in this state.
+    /// Returns `None` if the event's own input carries the state.
     fn stored_in(&self, index: usize, id: &str, state: &str) -> Option<usize> {
         let has_state = |event: &Event| {
             let mut notes = event.notes.iter().filter(|note| has(note, id));
@@ -142,7 +146,10 @@ impl Story {
         let states = own.filter_map(|(index, other)| Some((index, has_state(other)?)));
         let first = states.take_while(|(_, is_same)| *is_same).last();
         let is_passed_on = state_in(&event.text, id) == Some(state);
-        first.filter(|_| !is_passed_on).map(|(index, _)| index)
+        if is_passed_on {
+            return None;
+        }
+        first.map(|(index, _)| index)
     }
 
     fn cause_of(&self, index: usize, focus: &mut Option<String>) -> Option<(usize, String)> {
@@ -153,7 +160,7 @@ impl Story {
             return Some(silence);
         }
         if matches!(event.input, Input::Message | Input::Other) {
-            // A message about another task, such as the successor of this one, changes the subject.
+            // A message about another task, such as a replacement, shifts the focus to that task.
             if !focus.as_ref().is_some_and(|id| has(&event.text, id))
                 && let Some(id) = self.ids_in(&event.text).into_iter().next()
                 && !id.starts_with('#')
@@ -162,8 +169,12 @@ impl Story {
             }
             return parent;
         }
-        // A timer or a write may be younger than the last event about the task.
-        let floor = event.parent.filter(|_| event.input != Input::Offers);
+        // The timer or write may have been started after the last event about the task.
+        let floor = if event.input == Input::Offers {
+            None
+        } else {
+            event.parent
+        };
         let earlier = focus.as_ref().and_then(|id| {
             let floor = floor.map_or(0, |parent| parent + 1);
             self.earlier(floor, index, id)
@@ -171,8 +182,8 @@ impl Story {
         earlier.map(|earlier| (earlier, String::new())).or(parent)
     }
 
-    /// The last event in a range, on the node of `index`, that is about a task, that ended another
-    /// task of its instance, or that is a request from outside.
+    /// Finds the last event between `floor` and `index` on the same node that is about the task
+    /// `id`, stopped another task of the same instance, or is an external request.
     fn earlier(&self, floor: usize, index: usize, id: &str) -> Option<usize> {
         let node = self.events[index].node;
         let instance = id.rsplit_once('.').map_or(id, |(instance, _)| instance);
@@ -186,10 +197,13 @@ impl Story {
         found.map(|place| floor + place)
     }
 
-    /// Whether an action from outside led to an event directly, by messages and writes alone.
+    /// Whether an external action led directly to the event, through messages and writes only.
     fn is_prompted(&self, index: usize) -> bool {
         let events = std::iter::successors(Some(&self.events[index]), |event| {
-            let parent = event.parent.filter(|_| event.input != Input::Timer)?;
+            if event.input == Input::Timer {
+                return None;
+            }
+            let parent = event.parent?;
             Some(&self.events[parent]).filter(|parent| parent.node == event.sender())
         });
         let first = events.take(12).last().filter(|e| e.input == Input::Other);
@@ -244,7 +258,8 @@ impl Story {
         Vec::from_iter(self.last_message(index, &is_master).and_then(|e| e.peer))
     }
 
-    /// The last message that the node of an event had received before, from one of these senders.
+    /// Finds the last message that the event's node received earlier from a sender accepted by
+    /// `from`.
     fn last_message(&self, index: usize, from: &dyn Fn(usize) -> bool) -> Option<&Event> {
         let node = self.events[index].node;
         self.events[..index].iter().rev().find(|event| {
@@ -253,7 +268,8 @@ impl Story {
         })
     }
 
-    /// The fault between two nodes that lasted longest between two times.
+    /// Finds the fault that separated nodes `a` and `b` for the longest time between `since` and
+    /// `now`.
     fn obstacle(&self, a: usize, b: usize, since: u64, now: u64) -> Option<&Band> {
         let has = |nodes: &[usize], node| nodes.binary_search(&node).is_ok();
         let hinders = |band: &&Band| {
@@ -261,7 +277,8 @@ impl Story {
             let is_between = has(&band.nodes, a) && reaches(b) || has(&band.nodes, b) && reaches(a);
             band.state > State::Follows && band.from <= now && band.until >= since && is_between
         };
-        // Of equally long ones, the earliest wins. Slowness counts only if there is nothing else.
+        // Among equally long faults, the earliest wins. A slow network counts only if there is no
+        // other fault.
         self.bands.iter().rev().filter(hinders).max_by_key(|band| {
             let lasted = band.until.min(now) - band.from.max(since);
             (band.state != State::Slow, lasted)
@@ -303,7 +320,7 @@ impl Story {
                     || self.nodes_in(&event.text).any(|node| lanes.contains(&node));
             };
             let named = || event.notes.iter().flat_map(|note| self.nodes_in(note));
-            // If one agent is concerned, what its master says about all the others is not.
+            // If the failure involves one agent, skip what the master reports about other agents.
             let is_own = about.nodes.contains(&node)
                 && !(about.nodes.iter().copied().any(is_agent) && named().any(is_agent));
             event.weight == Weight::Notable
@@ -320,7 +337,7 @@ impl Story {
             let is_periodic = event.text.contains("reconcil") || event.text.starts_with("health");
             !is_periodic || seen.insert((event.node, &event.text))
         });
-        // Faults and other events have a limit each.
+        // Faults and other events have separate limits.
         let mut counts = [0, 0];
         history.reverse();
         history.retain(|index| {
@@ -353,10 +370,10 @@ fn state_in<'a>(text: &'a str, id: &str) -> Option<&'a str> {
     words(rest).next()
 }
 
-/// Whether a text has an id. An app is also meant by the ids of its tasks.
+/// Whether `text` mentions `id`. The id of a task also counts as a mention of its app.
 pub(crate) fn has(text: &str, id: &str) -> bool {
     let is_id = |word| word == id || is_group(id) && belongs(word, id);
-    // Most texts fail the first test, which is much faster than splitting them.
+    // Most strings fail the substring test, which is much faster than splitting them into words.
     text.contains(id.rsplit('/').next().unwrap_or(id)) && words(text).any(is_id)
 }
 
@@ -377,7 +394,7 @@ impl Event {
             && !self.text.starts_with("reregister")
     }
 
-    /// The node on which the parent is, unless a fault has interfered.
+    /// The node of the parent event, unless a fault has interfered.
     fn sender(&self) -> Option<usize> {
         self.peer.or(self.node)
     }

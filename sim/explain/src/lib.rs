@@ -1,8 +1,9 @@
-//! Explains a run: its chain of causes, its page, and its smallest scenario.
+//! Explains a simulation run: finds the causal chain of a failure, renders an HTML report, and
+//! shrinks the scenario.
 //!
-//! A [`Recorder`] collects what led to what while a run is repeated. The result is a [`Story`]:
-//! plain data, from which text and pictures are made. Nothing here depends on the simulator.
-//! All times are nanoseconds since the run began.
+//! A [`Recorder`] tracks which event caused which while the run is repeated. The result is a
+//! [`Story`]: plain data from which text and charts are rendered. Nothing here depends on the
+//! simulator. All times are nanoseconds since the start of the run.
 
 mod causes;
 mod chart;
@@ -26,29 +27,29 @@ use std::ops::Range;
 /// What happened in one run. Nodes and events refer to each other by their indices.
 #[derive(Clone, Debug, Default)]
 pub struct Story {
-    /// The heading of the page.
+    /// The heading of the HTML report.
     pub title: String,
     /// The result in one sentence.
     pub answer: String,
-    /// Paragraphs below the answer.
+    /// Paragraphs that are shown below `answer`.
     pub notes: Vec<String>,
-    /// For a recording of a real cluster: what its page begins with.
+    /// The summary at the top of the report. Only set for a recording of a real cluster.
     pub overview: Option<Overview>,
     /// The command that repeats the run. May be empty.
     pub repeat: String,
     /// When the run ended.
     pub end: u64,
-    /// `None` if the run passed.
+    /// The first failure, or `None` if the run passed.
     pub failure: Option<Failure>,
     /// All processes.
     pub nodes: Vec<Node>,
     /// The nodes by their names, and by the ids of agents and frameworks.
     pub names: BTreeMap<String, usize>,
-    /// In the order of time.
+    /// All recorded events, in chronological order.
     pub events: Vec<Event>,
     /// How many events were not kept, because there were too many.
     pub dropped: u64,
-    /// In the order of their beginnings.
+    /// The periods in which nodes were in some state, ordered by start time.
     pub bands: Vec<Band>,
     /// Gauges and latencies.
     pub series: Vec<Series>,
@@ -57,32 +58,34 @@ pub struct Story {
 /// The first thing that went wrong.
 #[derive(Clone, Debug, Default)]
 pub struct Failure {
-    /// The moment.
+    /// When the failure happened.
     pub at: u64,
-    /// The node on which it was found.
+    /// The node on which the failure was detected.
     pub node: Option<usize>,
-    /// What must hold.
+    /// The condition that should have held.
     pub expected: String,
-    /// The app or job that it must hold for, if any.
+    /// The app or job that the condition applies to, if any.
     pub subject: Option<String>,
     /// What was found instead.
     pub found: String,
-    /// The event in which it happened. `None` if something did not happen, or was found later.
+    /// The event in which the failure happened. `None` if the failure is that something did not
+    /// happen, or if it was detected later.
     pub event: Option<usize>,
-    /// Why tasks wait, in the words of `tepui why`.
+    /// Why tasks are pending, as `tepui why` would explain it.
     pub why: Vec<String>,
 }
 
 /// A process.
 #[derive(Clone, Debug)]
 pub struct Node {
-    /// Such as `master-1`.
+    /// The node's name, such as `master-1`.
     pub name: String,
-    /// What it is for.
+    /// The kind of process.
     pub role: Role,
-    /// The node in whose lane it is drawn: the agent of an executor, and else the node itself.
+    /// The node in whose chart lane this node is drawn: the agent for an executor, otherwise the
+    /// node itself.
     pub lane: usize,
-    /// How many ids it had as an agent or a framework.
+    /// How many different agent ids or framework ids the node had during the run.
     pub ids: u32,
 }
 
@@ -91,7 +94,7 @@ pub struct Node {
 pub struct Event {
     /// When it happened.
     pub at: u64,
-    /// `None` for an action from outside.
+    /// The node that handled the input, or `None` for an external action.
     pub node: Option<usize>,
     /// The event that sent this message, set this timer, or began this write.
     pub parent: Option<usize>,
@@ -99,7 +102,7 @@ pub struct Event {
     pub peer: Option<usize>,
     /// The kind of the input.
     pub input: Input,
-    /// How much it tells a reader.
+    /// How important the event is to a reader.
     pub weight: Weight,
     /// Describes the input or the action.
     pub text: String,
@@ -110,9 +113,9 @@ pub struct Event {
 /// The kinds of inputs whose causes are found in different ways.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Input {
-    /// A message. It is the reason for what the node does next.
+    /// A message, which is the cause of what the node does next.
     Message,
-    /// A message with offers. It only permits what an earlier event made necessary.
+    /// A message with offers. It only allows the node to do what an earlier event required.
     Offers,
     /// A deadline has passed.
     Timer,
@@ -123,7 +126,7 @@ pub enum Input {
     Other,
 }
 
-/// How much an event tells a reader.
+/// How important an event is to a reader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Weight {
     /// Heartbeats, and timers and writes after which the node reported nothing.
@@ -135,20 +138,20 @@ pub enum Weight {
     Notable,
 }
 
-/// A state of some nodes that lasts for a while.
+/// A period in which some nodes are in one state. The chart draws it as a coloured band.
 #[derive(Clone, Debug)]
 pub struct Band {
     /// The state.
     pub state: State,
     /// The nodes in this state, in ascending order.
     pub nodes: Vec<usize>,
-    /// The nodes that a cut keeps `nodes` from reaching, or the leader that they follow.
+    /// For a partition, the nodes that `nodes` cannot reach. For followers, their leader.
     pub others: Vec<usize>,
-    /// When it began.
+    /// When the period started.
     pub from: u64,
-    /// When it ended; `u64::MAX` if it never did.
+    /// When the period ended, or `u64::MAX` if it never did.
     pub until: u64,
-    /// The event in which it began.
+    /// The event that started the period.
     pub cause: Option<usize>,
 }
 
@@ -172,12 +175,13 @@ pub enum State {
 /// Values over time.
 #[derive(Clone, Debug, Default)]
 pub struct Series {
-    /// Such as `serving /shop`.
+    /// The name of the series, such as `serving /shop`.
     pub name: String,
     /// Whether each point is a duration. Otherwise it is a count that holds until the next point.
     pub is_latency: bool,
     /// Times and values, in the order of time.
     pub points: Vec<(u64, u64)>,
-    /// The times in which a count is unknown, whatever `points` has. In order, and disjoint.
+    /// The periods in which the count is unknown, regardless of `points`. They are sorted and
+    /// disjoint.
     pub unknown: Vec<Range<u64>>,
 }

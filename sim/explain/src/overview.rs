@@ -1,4 +1,4 @@
-//! Sums up what happened to the apps in the recording of a real cluster.
+//! Summarises what happened to the apps in the recording of a real cluster.
 
 use crate::Series;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,11 +9,11 @@ const ROWS_MAX: usize = 200;
 /// How many hosts a row names.
 const HOSTS_SHOWN: usize = 3;
 
-/// Something that an operator wants to know first.
+/// An event that is important enough for the overview of a recording.
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "the variants explain their fields")]
 pub enum Happening {
-    /// A deployment begins. `name` is such as `The deployment of /shop`.
+    /// A deployment starts. An example of `name` is `The deployment of /shop`.
     DeploymentBegan { name: String },
     /// A deployment has succeeded.
     DeploymentDone { name: String },
@@ -46,9 +46,9 @@ pub enum Happening {
 /// One line of an overview.
 #[derive(Clone, Debug)]
 pub struct Row {
-    /// When it began.
+    /// When the first event of the row happened.
     pub at: u64,
-    /// The same in UTC.
+    /// The time `at`, formatted in UTC.
     pub utc: String,
     /// What happened.
     pub text: String,
@@ -56,14 +56,14 @@ pub struct Row {
     pub is_trouble: bool,
 }
 
-/// The beginning of a recording's page.
+/// The summary at the top of a recording's HTML report.
 #[derive(Clone, Debug, Default)]
 pub struct Overview {
-    /// All rows in one sentence.
+    /// A one-sentence summary of all rows.
     pub headline: String,
-    /// What the recording cannot tell, and why.
+    /// Which information is missing from the recording, and why.
     pub missing: Vec<String>,
-    /// In the order of time.
+    /// The rows, in chronological order.
     pub rows: Vec<Row>,
     /// How many rows were left out, because there were too many.
     pub dropped: usize,
@@ -71,7 +71,7 @@ pub struct Overview {
 
 type Timed = (u64, Happening);
 
-/// Sorts by time, and keeps one report of each failed task: one with a message, if possible.
+/// Sorts by time, and keeps one report per failed task, preferring a report with a message.
 pub fn put_in_order(all: &mut Vec<Timed>) {
     all.sort_by_key(|(at, what)| {
         let is_bare = matches!(what, Happening::TaskFailed { message, .. } if message.is_empty());
@@ -101,7 +101,7 @@ pub fn failed_tasks(all: &[Timed], from: u64) -> Series {
 }
 
 impl Happening {
-    /// Happenings with the same key can share a row.
+    /// The key for grouping. Events with the same key can share a row.
     fn key(&self) -> Option<(&'static str, &str)> {
         match self {
             Happening::TaskFailed { app, .. } => Some(("tasks", app)),
@@ -121,7 +121,7 @@ impl Happening {
         }
     }
 
-    /// Its place in the headline, and its name there in the singular and the plural.
+    /// The position of this kind of event in the headline, and its singular and plural name.
     fn counted_as(&self) -> Option<(u8, &'static str, &'static str)> {
         Some(match self {
             Happening::DeploymentFailed {
@@ -248,7 +248,7 @@ impl Overview {
         let mut groups = groups(all);
         let dropped = groups.len().saturating_sub(ROWS_MAX);
         let mut excess = dropped;
-        // The oldest routine goes first, and then the oldest trouble.
+        // Drop the oldest routine rows first, and then the oldest problems.
         groups.retain(|group| {
             if excess == 0 || group[0].1.is_trouble() {
                 return true;

@@ -1,4 +1,5 @@
-//! One self-contained page about a run: the answer, its causes, the chart, and the messages.
+//! Renders a self-contained HTML report of a run: the result, its causes, the chart and the
+//! messages.
 
 use crate::chart::View;
 use crate::overview::Overview;
@@ -7,11 +8,11 @@ use crate::words::moment;
 use crate::{Event, Explanation, Filter, Story, Weight};
 use tepui_render::{Page, escape, plain};
 
-/// The most events that the list of messages has. Three quarters may be from before the failure.
+/// The maximum length of the message list. Up to three quarters of it may precede the failure.
 const MESSAGES_MAX: usize = 4_000;
 
 impl Story {
-    /// The chart of the whole run, as a file of its own.
+    /// Renders the chart of the whole run as a standalone SVG file.
     #[must_use]
     pub fn svg(&self) -> String {
         let explanation = &self.explain();
@@ -25,7 +26,8 @@ impl Story {
         view.svg("broad")
     }
 
-    /// The page. The filter selects its lanes, its time and its messages, but not its explanation.
+    /// Renders the HTML report. The filter selects lanes, the time range and messages. It does not
+    /// affect the explanation.
     #[must_use]
     pub fn html(&self, filter: &Filter) -> String {
         let explanation = &self.explain();
@@ -127,7 +129,8 @@ impl Story {
         self.notes.iter().for_each(|note| page.text(note));
     }
 
-    /// The part of the run with the chain, if that is too small in the chart of the whole run.
+    /// A filter that zooms in on the causal chain, if the chain is too small in the chart of the
+    /// whole run.
     fn close_up(&self, links: &[Link<'_>]) -> Option<Filter> {
         let first = links.first()?.event.at;
         let last = links.last()?.event.at;

@@ -1,22 +1,23 @@
-//! Collects a story while a run is executed. Nodes are given by their slots in the caller's list.
+//! Records a [`Story`] while a run executes. Nodes are identified by their slots in the caller's
+//! list.
 
 use crate::{Band, Event, Input, Node, Role, Series, State, Story, Weight};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
-/// The most events that are kept. Old routine events are dropped first.
+/// The maximum number of events that are kept. Old routine events are dropped first.
 const EVENTS_MAX: usize = 400_000;
-/// The most bands and marks, the most notes of an event, and the most points of a latency.
+/// The maximum numbers of bands and marks, of notes per event, and of points per latency series.
 const BANDS_MAX: usize = 50_000;
 const NOTES_MAX: usize = 24;
 const POINTS_MAX: usize = 600;
 
-/// The state of a band, and its node or the number of its cut.
+/// Identifies an open band: its state, and either its node or the number of its partition.
 type Key = (State, usize);
 
-/// Follows which event leads to which.
+/// Tracks which event causes which.
 ///
-/// The caller reports each entry of its queue with [`Self::plan`] and [`Self::take`]. Until
+/// The caller reports each entry of its event queue with [`Self::plan`] and [`Self::take`]. Until
 /// [`Self::finish`], events refer to each other by serial numbers, because some are dropped.
 #[derive(Debug, Default)]
 pub struct Recorder {
@@ -24,18 +25,21 @@ pub struct Recorder {
     /// The serial number of each event in the story.
     serials: Vec<usize>,
     serial: usize,
-    /// The moment of the failure, if an earlier run found it. Later events displace no earlier one.
+    /// The time of the failure, if an earlier run found it. Events after that time never displace
+    /// events before it.
     failure_at: Option<u64>,
     slots: Vec<usize>,
-    /// A copy of the caller's queue: the time and order of each entry, and the event that made it.
+    /// A mirror of the caller's queue: the time and order of each entry, and the event that created
+    /// it.
     planned: BinaryHeap<Reverse<(u64, u64, Option<usize>)>>,
     order: u64,
-    /// Entries whose event is not certain yet: an action may be reported after its effects.
+    /// Queue entries whose cause is not certain yet, because an action may be reported after its
+    /// effects.
     pending: Vec<u64>,
     origin: Option<usize>,
     /// Whether the last event is still being handled.
     is_open: bool,
-    /// The serial number of the last event that [`Self::report`] began.
+    /// The serial number of the last event that [`Self::report`] created.
     last_report: Option<usize>,
     /// The bands that have not ended.
     lasting: BTreeMap<Key, usize>,
@@ -58,7 +62,11 @@ impl Recorder {
     /// Puts a new process into a slot. An executor is named `AGENT/CONTAINER`.
     pub fn add_node(&mut self, slot: usize, name: &str, role: Role) {
         let index = self.story.nodes.len();
-        let agent = name.split_once('/').filter(|_| role == Role::Executor);
+        let agent = if role == Role::Executor {
+            name.split_once('/')
+        } else {
+            None
+        };
         let lane = agent.and_then(|(agent, _)| self.story.names.get(agent).copied());
         let name = match agent {
             Some((agent, _)) => format!("{agent} executor"),
@@ -82,15 +90,17 @@ impl Recorder {
     pub fn alias(&mut self, slot: usize, id: &str) {
         let node = self.slots[slot];
         let before = self.story.names.insert(id.to_owned(), node);
-        self.story.nodes[node].ids += u32::from(before.is_none());
+        if before.is_none() {
+            self.story.nodes[node].ids += 1;
+        }
     }
 
-    /// An entry for this time was added to the queue.
+    /// Records that the caller queued an entry for time `at`.
     pub fn plan(&mut self, at: u64) {
         self.pending.push(at);
     }
 
-    /// The first entry was taken from the queue.
+    /// Records that the caller took the first entry from its queue.
     pub fn take(&mut self) {
         self.end();
         if let Some(Reverse((at, _, origin))) = self.planned.pop() {
@@ -98,7 +108,7 @@ impl Recorder {
         }
     }
 
-    /// The event that made the entry that was taken last.
+    /// The event that created the most recently taken queue entry.
     #[must_use]
     pub fn origin(&self) -> Option<usize> {
         self.origin
@@ -111,7 +121,11 @@ impl Recorder {
     }
 
     fn open(&self) -> Option<&Event> {
-        self.story.events.last().filter(|_| self.is_open)
+        if self.is_open {
+            self.story.events.last()
+        } else {
+            None
+        }
     }
 
     /// Whether the current event is a timer.
@@ -120,16 +134,19 @@ impl Recorder {
         self.open().is_some_and(|event| event.input == Input::Timer)
     }
 
-    /// Makes the current event a notable one.
+    /// Marks the current event as notable.
     pub fn stress(&mut self) {
-        if let Some(event) = self.story.events.last_mut().filter(|_| self.is_open) {
+        if self.is_open
+            && let Some(event) = self.story.events.last_mut()
+        {
             event.weight = Weight::Notable;
         }
     }
 
     /// Ends the current event.
     pub fn end(&mut self) {
-        // An entry without an event, such as a request to connect, passes its origin on.
+        // A queue entry that creates no event, such as a connection request, passes on its own
+        // cause.
         let origin = self.current().or(self.origin);
         for at in self.pending.drain(..) {
             self.order += 1;
@@ -169,7 +186,7 @@ impl Recorder {
             }
         }
         let mut excess = kept.len().saturating_sub(EVENTS_MAX * 3 / 4);
-        // Faults stay longest, because chains end at them.
+        // Faults are dropped last, because causal chains start at them.
         for spares_faults in [true, false] {
             kept.retain(|(_, event)| {
                 let goes = excess > 0 && !(spares_faults && event.node.is_none());
@@ -196,7 +213,8 @@ impl Recorder {
         }
     }
 
-    /// Records how long something took that has ended now. Of close points, the highest is kept.
+    /// Records the duration of something that has just finished. Among points that are close in
+    /// time, only the highest is kept.
     pub fn latency(&mut self, name: &str, took: u64) {
         let all = &mut self.story.series;
         let place = all
@@ -228,7 +246,8 @@ impl Recorder {
         }
     }
 
-    /// Records an action from outside of the cluster. During an input, it is a note of that input.
+    /// Records an action from outside the cluster. While an input is being handled, the action
+    /// becomes a note of that input.
     pub fn action(&mut self, at: u64, text: &str) {
         let open = self.open();
         if open.is_some_and(|event| event.node.is_some() && !event.text.is_empty()) {
@@ -277,7 +296,9 @@ impl Recorder {
     }
 
     fn add_note(&mut self, text: String, weight: Weight) {
-        if let Some(event) = self.story.events.last_mut().filter(|_| self.is_open) {
+        if self.is_open
+            && let Some(event) = self.story.events.last_mut()
+        {
             event.weight = event.weight.max(weight);
             if event.notes.len() < NOTES_MAX {
                 event.notes.push(text);
@@ -285,7 +306,7 @@ impl Recorder {
         }
     }
 
-    /// A process starts again. This follows from the event in which it died.
+    /// Records the restart of a process. Its cause is the event in which the process died.
     pub fn restart(&mut self, at: u64, slot: usize) {
         let down = self.lasting.get(&(State::Down, self.slots[slot]));
         let parent = down.and_then(|band| self.story.bands[*band].cause);
@@ -306,19 +327,24 @@ impl Recorder {
         }
     }
 
-    /// Sets whether a node is in a state. It follows the sender of the current input.
+    /// Sets whether a node is in a state. For `State::Follows`, the leader is the sender of the
+    /// current input.
     pub fn set(&mut self, state: State, slot: usize, holds: bool) {
         let key = (state, self.slots[slot]);
         if !holds {
             self.end_band(key);
         } else if !self.lasting.contains_key(&key) {
             let leader = self.open().and_then(|event| event.peer);
-            let others = Vec::from_iter(leader.filter(|_| state == State::Follows));
+            let others = if state == State::Follows {
+                Vec::from_iter(leader)
+            } else {
+                Vec::new()
+            };
             self.add_band(key, vec![key.1], others, self.current());
         }
     }
 
-    /// A process ends.
+    /// Records the death of a process.
     pub fn die(&mut self, at: u64, slot: usize) {
         if !self.is_open {
             let name = &self.story.nodes[self.slots[slot]].name;
@@ -329,7 +355,7 @@ impl Recorder {
         }
     }
 
-    /// All cuts and all slowness end.
+    /// Records that all partitions and network delays are healed.
     pub fn heal_network(&mut self) {
         let keys = self.lasting.keys().copied();
         for key in Vec::from_iter(keys.filter(|key| matches!(key.0, State::Cut | State::Slow))) {
@@ -337,7 +363,8 @@ impl Recorder {
         }
     }
 
-    /// The cut with this number begins to drop the messages of some nodes to others.
+    /// Records that partition `number` starts dropping the messages from the nodes `from` to the
+    /// nodes `to`.
     pub fn cut(&mut self, number: usize, from: &[usize], to: &[usize]) {
         let [mut from, mut to] =
             [from, to].map(|slots| Vec::from_iter(slots.iter().map(|slot| self.slots[*slot])));
@@ -348,12 +375,12 @@ impl Recorder {
         }
     }
 
-    /// The cut with this number ends.
+    /// Records that partition `number` is healed.
     pub fn heal(&mut self, number: usize) {
         self.end_band((State::Cut, number));
     }
 
-    /// A rule that the event `cause` made has dropped or delayed one message.
+    /// Records that a message rule, created by the event `cause`, dropped or delayed one message.
     pub fn disturb(&mut self, state: State, from: usize, to: usize, cause: Option<usize>) {
         let ends = ([self.slots[from]], [self.slots[to]]);
         let mut recent = self.story.bands.iter_mut().rev().take(64);
@@ -392,7 +419,8 @@ impl Recorder {
         self.serials.binary_search(&serial?).ok()
     }
 
-    /// The index of an event that was marked at this time: with a part of this text, if possible.
+    /// Finds an event that was marked at time `at`, preferring a mark that is a substring of
+    /// `text`.
     #[must_use]
     pub fn marked(&self, at: u64, text: &str) -> Option<usize> {
         let mut marks = self.marks.iter().filter(|mark| mark.0 == at);
@@ -400,7 +428,7 @@ impl Recorder {
         self.index(exact.or_else(|| marks.next_back()).map(|mark| mark.2))
     }
 
-    /// The story so far. Its texts and its failure are for the caller to fill in.
+    /// Returns the recorded story. The caller fills in the title, the answer and the failure.
     #[must_use]
     pub fn finish(mut self) -> Story {
         let mut story = std::mem::take(&mut self.story);

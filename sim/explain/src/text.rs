@@ -1,4 +1,4 @@
-//! Puts events and explanations into words.
+//! Formats events and explanations as text.
 
 use crate::causes::has;
 use crate::words::moment;
@@ -6,10 +6,11 @@ use crate::{Event, Explanation, Input, Story, Weight};
 use std::fmt::Write as _;
 use tepui_render::plain;
 
-/// The most links that are shown, and how many of these are from the beginning of the chain.
+/// The maximum number of links that are shown, and how many of them come from the start of the
+/// chain.
 const LINKS_SHOWN: usize = 20;
 const FIRST_SHOWN: usize = 7;
-/// How many events of the history are shown beside the chain, and how many notes of one.
+/// How many history events are shown besides the chain, and how many notes per event.
 pub(crate) const HISTORY_SHOWN: usize = 7;
 const NOTES_SHOWN: usize = 4;
 
@@ -30,8 +31,8 @@ impl Story {
         event.node.map_or("", |node| &self.nodes[node].name)
     }
 
-    /// The input of an event, and what the node reported. If it reported on one of these ids, its
-    /// notes about other ids are left out.
+    /// Describes an event's input and what the node reported. If any note is about `ids`, notes
+    /// about other ids are omitted.
     pub(crate) fn describe(&self, event: &Event, ids: &[String]) -> String {
         let mut parts = Vec::new();
         let peer = event.peer.map(|peer| &self.nodes[peer].name);
@@ -55,7 +56,7 @@ impl Story {
         parts.join(" \u{2192} ")
     }
 
-    /// The links of a chain that tell a reader something.
+    /// The links of the chain that are worth showing.
     pub(crate) fn links(&self, explanation: &Explanation) -> Vec<Link<'_>> {
         let chain = &explanation.chain;
         let is_about_log = explanation.ids.iter().any(|id| id.starts_with('#'));
@@ -69,7 +70,7 @@ impl Story {
             let is_dull = event.weight == Weight::Routine
                 || is_replication && !is_about_log
                 || is_receipt && place + RECEIPTS.len() < chain.len();
-            // A timer that ran for long is a decision to wait.
+            // Keep a long timer, because it shows that the node decided to wait.
             let before = self.events[chain[place.saturating_sub(1)].0].at;
             let is_dull = is_dull && event.at - before < 1_000_000_000;
             let text = match how.as_str() {
@@ -109,7 +110,7 @@ impl Story {
         }
     }
 
-    /// The last actions or the last other events of the history that are not in the chain.
+    /// The last history events that are not in the chain: either actions or all other events.
     pub(crate) fn besides_chain(&self, explanation: &Explanation, of_actions: bool) -> Vec<&Event> {
         let in_chain = |index: &&usize| explanation.chain.iter().any(|link| link.0 == **index);
         let others = explanation
@@ -134,8 +135,8 @@ impl Story {
         ids.chain(nodes).collect::<Vec<_>>().join(", ")
     }
 
-    /// The moment of the failure, the things concerned and the chain of causes, for a terminal.
-    /// Empty if the run passed.
+    /// Formats the time of the failure, the ids and nodes involved, and the causal chain for a
+    /// terminal. Empty if the run passed.
     #[must_use]
     pub fn text(&self) -> String {
         let Some(failure) = &self.failure else {

@@ -1,5 +1,5 @@
-//! Finds the times in which no leader can tell a count, so that a failover does not look like an
-//! outage.
+//! Finds the periods in which no leader has a reliable count, so that a failover does not look like
+//! an outage.
 
 use crate::Series;
 use std::ops::Range;
@@ -7,10 +7,10 @@ use std::ops::Range;
 const SECOND: u64 = 1_000_000_000;
 /// The recordings of several nodes do not end at the same moment.
 const END_MARGIN: u64 = 2 * SECOND;
-/// An agent that has not registered with a new leader by then really is missing.
+/// An agent that has not registered with a new leader within this time counts as missing.
 const AGENTS_RETURN_WITHIN: u64 = 10 * SECOND;
 
-/// The times from the first of `terms` until `end` that none of them covers.
+/// The periods between the first term and `end` that no term covers.
 #[must_use]
 pub fn between(terms: &[Range<u64>], end: u64) -> Vec<Range<u64>> {
     let mut terms = terms.to_vec();
@@ -38,7 +38,8 @@ pub fn for_masters(terms: &[Range<u64>], agents: &[(u64, u64)], end: u64) -> Vec
     let Some(first) = terms.iter().map(|term| term.start).min() else {
         return Vec::new();
     };
-    // This empty term makes the wait of the first leader a gap too.
+    // With this empty term, the time in which the first leader waits for its agents also counts as
+    // a gap.
     let mut informed = Vec::with_capacity(terms.len() + 1);
     informed.push(first..first);
     for term in terms {
@@ -46,7 +47,7 @@ pub fn for_masters(terms: &[Range<u64>], agents: &[(u64, u64)], end: u64) -> Vec
         if since < term.end {
             informed.push(since..term.end);
         } else if terms.iter().all(|other| other.start <= term.start) {
-            // The last leader never had the counts, however soon the recording ends.
+            // The last leader never had complete counts, so the gap lasts until the recording ends.
             informed.push(end..end);
         }
     }
@@ -57,7 +58,7 @@ pub fn for_masters(terms: &[Range<u64>], agents: &[(u64, u64)], end: u64) -> Vec
 fn agents_returned(start: u64, agents: &[(u64, u64)]) -> u64 {
     let (earlier, later) = agents.split_at(agents.partition_point(|(at, _)| *at < start));
     let before = earlier.last().map(|(_, count)| *count);
-    // It led before its recording began, or the cluster has no agents.
+    // The master was already leading when its recording started, or the cluster has no agents.
     if before.unwrap_or(0) == 0 && later.first().is_none_or(|(_, count)| *count > 0) {
         return start;
     }
@@ -76,8 +77,8 @@ fn agents_returned(start: u64, agents: &[(u64, u64)]) -> u64 {
 }
 
 impl Series {
-    /// The parts of a count between two times in which it is known. Each has its points, beginning
-    /// with the value that holds at its start, and its end.
+    /// Splits the series between `from` and `until` into the periods in which the count is known.
+    /// Returns the points of each period, starting with its initial value, and its end time.
     pub(crate) fn known_parts(&self, from: u64, until: u64) -> Vec<(Vec<(u64, u64)>, u64)> {
         let mut parts = Vec::new();
         let mut start = from;

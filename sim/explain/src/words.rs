@@ -1,14 +1,14 @@
-//! Finds the names of nodes, apps and tasks in texts.
+//! Finds the names of nodes, apps and tasks in strings.
 
 use crate::Story;
 use tepui_scenario::units::{parse_duration, show_duration};
 
-/// Selects the lines of a timeline, and the lanes and messages of a page.
+/// Selects the lines of a timeline, and the lanes and messages of an HTML report.
 #[derive(Clone, Debug, Default)]
 pub struct Filter {
-    /// Names and ids of nodes. Empty: all.
+    /// Names and ids of nodes. An empty list selects all nodes.
     pub nodes: Vec<String>,
-    /// Names of apps, jobs and services. Empty: all.
+    /// Names of apps, jobs and services. An empty list selects all of them.
     pub apps: Vec<String>,
     /// The earliest time.
     pub from: Option<u64>,
@@ -35,7 +35,8 @@ impl Filter {
     }
 }
 
-/// The words of a text without punctuation. `FRAMEWORK/TASK` is two words, and `/team/shop` one.
+/// Splits `text` into words without punctuation. `FRAMEWORK/TASK` is two words, and `/team/shop` is
+/// one.
 pub(crate) fn words(text: &str) -> impl Iterator<Item = &str> {
     let words = text
         .split([' ', ',', ';', '(', ')', '\'', '"'])
@@ -56,7 +57,8 @@ pub(crate) fn belongs(word: &str, group: &str) -> bool {
 }
 
 impl Story {
-    /// The ids in a text that are no nodes: tasks, apps, updates, and positions such as `#17`.
+    /// The ids in `text` other than node ids: tasks, apps, updates, and log positions such as
+    /// `#17`.
     pub(crate) fn ids_in(&self, text: &str) -> Vec<String> {
         let mut ids = Vec::new();
         let mut before = "";
@@ -76,7 +78,7 @@ impl Story {
         ids
     }
 
-    /// The nodes that a text names, or whose ids it has.
+    /// The nodes that `text` mentions by name or by id.
     pub(crate) fn nodes_in<'a>(&'a self, text: &'a str) -> impl Iterator<Item = usize> {
         words(text).filter_map(|word| self.names.get(word).copied())
     }
@@ -89,7 +91,12 @@ impl Story {
             let task = part.split_once('/').filter(|(id, _)| is_drawn(id));
             let part = task.map_or(part, |(_, task)| task);
             let word = words(part).next().unwrap_or_default();
-            let Some(node) = self.names.get(word).filter(|_| is_drawn(word)) else {
+            let node = if is_drawn(word) {
+                self.names.get(word)
+            } else {
+                None
+            };
+            let Some(node) = node else {
                 parts.push(shortened(part));
                 continue;
             };
@@ -145,8 +152,8 @@ pub(crate) fn span(nanos: u64) -> String {
     show_duration(std::time::Duration::from_nanos(nanos))
 }
 
-/// Replaces each word that has a digit by `#`, and a list of such words by a single one. Texts
-/// that differ only in their nodes, tasks and numbers are equal after that.
+/// Replaces each word that contains a digit with `#`, and a list of such words with a single `#`.
+/// Messages that differ only in their nodes, tasks and numbers then compare equal.
 #[must_use]
 pub fn without_numbers(text: &str) -> String {
     let is_number = |word: &str| word.contains(|c: char| c.is_ascii_digit());

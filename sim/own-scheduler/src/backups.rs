@@ -10,7 +10,7 @@ use tepui_sim::author::{
     Outbox, Room, Script, Simulated, TaskId, TaskInfo, TaskState, TaskStatus, TaskTemplate, answer,
 };
 
-/// What a scenario may set.
+/// The settings that a scenario can change.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Config {
     /// How many databases there are.
@@ -55,7 +55,7 @@ impl Backups {
                 name: "backup".into(),
                 resources: "cpus:1;mem:256"
                     .parse()
-                    .expect("resources as flags have them"),
+                    .expect("the resource string is valid"),
                 command: Script::sleep(config.takes).to_command(),
                 ..TaskTemplate::default()
             },

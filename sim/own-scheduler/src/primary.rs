@@ -9,7 +9,7 @@ use tepui_sim::author::{
     TaskInfo, TaskState, TaskTemplate, answer,
 };
 
-/// What a scenario may set: nothing.
+/// The settings that a scenario can change. This scheduler has none.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Config {}
 
@@ -37,8 +37,10 @@ impl Primary {
     }
 
     fn start_on(&mut self, offer: &Offer) -> Vec<Arc<TaskInfo>> {
-        let room = Room::new(&offer.resources).take(&self.template.resources);
-        let Some(resources) = room.filter(|_| self.current.is_none()) else {
+        if self.current.is_some() {
+            return Vec::new();
+        }
+        let Some(resources) = Room::new(&offer.resources).take(&self.template.resources) else {
             return Vec::new();
         };
         self.started += 1;

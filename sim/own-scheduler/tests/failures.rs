@@ -21,7 +21,7 @@ fn fixed(cases: u32) -> Config {
         cases,
         rng_seed: RngSeed::Fixed(1),
         failure_persistence: None,
-        // The default is four for each case, which ends the shrinking early.
+        // The default of four iterations per case would stop the shrinking too early.
         max_shrink_iters: 1_000,
         ..Config::default()
     }

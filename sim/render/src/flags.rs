@@ -1,4 +1,4 @@
-//! The spelling of flags. Those of Mesos have underscores, and those of most other programs dashes.
+//! Accepts both spellings of flags: Mesos uses underscores, and most other programs use dashes.
 
 use clap::{Arg, Command};
 use std::collections::BTreeSet;

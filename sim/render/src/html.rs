@@ -1,4 +1,4 @@
-//! Text in HTML.
+//! HTML escaping.
 
 /// Escapes text for HTML.
 #[must_use]

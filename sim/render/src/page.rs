@@ -86,7 +86,7 @@ impl Page {
         }
     }
 
-    /// Adds a suggestion for the next step: its purpose, and the command to type.
+    /// Adds a suggested next step: its purpose, and the command to run.
     pub fn step(&mut self, what: &str, command: &str) {
         let what = escape(what);
         let command = escape(command);

@@ -27,7 +27,8 @@ pub fn line(text: Arguments<'_>) {
     self::text(format_args!("{text}\n"));
 }
 
-/// Writes one line that may contain names from users. They cannot end it or control the terminal.
+/// Writes one line that may contain user input. Control characters are replaced, so the input
+/// cannot break the line or control the terminal.
 pub fn sentence(text: &str) {
     line(format_args!("{}", crate::plain(text)));
 }

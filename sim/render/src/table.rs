@@ -12,7 +12,7 @@ const NARROW_MAX: usize = 3;
 /// The content of a table's cell.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Cell {
-    /// Words.
+    /// A string.
     Text(String),
     /// A number, rounded when it is shown.
     Number {
@@ -72,8 +72,8 @@ impl Cell {
 
     fn reads_as_number(&self) -> bool {
         match self {
-            // A text counts as a number if it is one, perhaps with a unit. A longer text is
-            // probably a name that begins with a number.
+            // A string counts as numeric if it is a number with an optional unit. A longer string
+            // is probably a name that starts with a digit.
             Cell::Text(text) => {
                 text.starts_with(|c: char| c.is_ascii_digit() || c == '-')
                     && text.split_whitespace().count() <= 2
@@ -107,7 +107,7 @@ impl From<i64> for Cell {
     }
 }
 
-/// Rows under headers. Columns that have only numbers are aligned to the right.
+/// A table with a header row. Numeric columns are right-aligned.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Table {
     headers: Vec<String>,
@@ -131,7 +131,7 @@ impl Table {
         self.rows.push(row);
     }
 
-    /// Whether it has no row.
+    /// Whether the table has no rows.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty()

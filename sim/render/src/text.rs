@@ -1,4 +1,5 @@
-//! Users' text on a terminal. Control characters are shown, not obeyed.
+//! Makes user input safe to print on a terminal, by replacing control characters with visible
+//! symbols.
 
 use std::borrow::Cow;
 
@@ -22,14 +23,14 @@ pub fn symbol(c: char) -> Option<char> {
     }
 }
 
-/// Whether a text has no character that needs a symbol. Nearly all texts are plain ASCII.
+/// Whether `text` needs no replacement. Nearly all input is plain ASCII.
 #[must_use]
 pub fn is_plain(text: &str) -> bool {
     let is_ascii = text.bytes().all(|byte| matches!(byte, b' '..=b'~'));
     is_ascii || text.chars().all(|c| symbol(c).is_none())
 }
 
-/// The text with symbols instead of control characters, also of ends of lines.
+/// Replaces control characters, including line breaks, with visible symbols.
 #[must_use]
 pub fn plain(text: &str) -> Cow<'_, str> {
     if is_plain(text) {

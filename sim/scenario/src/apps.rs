@@ -8,7 +8,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 
-/// Apps in Marathon's JSON, run by the scheduler of `tepui service`.
+/// Apps in Marathon's JSON format, run by the same scheduler as in `tepui service`.
 #[derive(Clone, Debug, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
@@ -21,17 +21,17 @@ pub struct Apps {
     pub role: String,
     /// Files with an app, a group or a list of them. Paths are relative to the scenario.
     pub files: Vec<String>,
-    /// Apps and groups, written as in those files.
+    /// Inline definitions of apps and groups, in the same format as in `files`.
     pub definitions: Vec<Value>,
-    /// How the programs behave: by the id of an app, of a group that contains it, or `*` for all.
+    /// How the simulated programs behave. Each key is an app id, a group id, or `*` for all apps.
     pub behave: BTreeMap<String, Behaviour>,
-    /// For each app, the agents on which its instances serve at the beginning, one name for each
-    /// instance. Constraints and `healthy_after` do not apply to these instances.
+    /// For each app, the agents on which its instances are already running at the start, one name
+    /// per instance. Constraints and `healthy_after` do not apply to these instances.
     pub placed: BTreeMap<String, Vec<String>>,
-    /// The node beside which the clients are. An instance that is cut off from it does not serve.
-    /// If absent, instances also serve behind a partition.
+    /// The node from which clients connect. An instance that is cut off from this node does not
+    /// count as ready. By default, instances count as ready even behind a partition.
     pub clients_at: Option<String>,
-    /// Changes to the scheduler's `min_uptime`, `drain` and `launch_timeout`.
+    /// Overrides for the scheduler's `min_uptime`, `drain` and `launch_timeout`.
     pub settings: Settings,
 }
 
@@ -51,8 +51,8 @@ impl Default for Apps {
     }
 }
 
-/// Jobs in Chronos' JSON, run by the scheduler of `tepui cron`. A run begins at
-/// 2026-01-01T00:00:00Z.
+/// Jobs in Chronos' JSON format, run by the same scheduler as in `tepui cron`. Simulated time
+/// starts at 2026-01-01T00:00:00Z.
 #[derive(Clone, Debug, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
@@ -65,11 +65,11 @@ pub struct Jobs {
     pub role: String,
     /// Files with a job or a list of jobs. Paths are relative to the scenario.
     pub files: Vec<String>,
-    /// Jobs, written as in those files.
+    /// Inline job definitions, in the same format as in `files`.
     pub definitions: Vec<Value>,
-    /// How the programs behave: by the name of a job, or `*` for all.
+    /// How the simulated programs behave. Each key is a job name, or `*` for all jobs.
     pub behave: BTreeMap<String, Behaviour>,
-    /// Changes to the scheduler's `retry_delay`.
+    /// Overrides for the scheduler's `retry_delay`.
     pub settings: Settings,
 }
 
@@ -87,23 +87,26 @@ impl Default for Jobs {
     }
 }
 
-/// How the program of an app or a job behaves. Each process draws its own times.
+/// How the program of an app or a job behaves. Times are drawn at random for each process.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Behaviour {
-    /// Apps only: the time from its start until it serves and passes checks. The default is 1s.
+    /// Apps only: the time from process start until the program is ready and passes its checks. The
+    /// default is 1s.
     pub healthy_after: Option<SpanRange>,
-    /// Apps only: it runs, but never serves and fails every check.
+    /// Apps only: the program runs, but never becomes ready and fails every check.
     pub never_healthy: bool,
-    /// Apps only: the time from its start until it stops answering. It does not exit.
+    /// Apps only: the time from process start until the program stops responding. It does not exit.
     pub hangs_after: Option<SpanRange>,
-    /// The time from its start until it exits. If absent, a command of only `sleep` and `exit` does
-    /// what it says, and any other app runs forever. Other jobs need this key.
+    /// The time from process start until the program exits. By default, a command that contains
+    /// only `sleep` and `exit` is interpreted, and any other app runs forever. Any other job
+    /// requires this key.
     pub runs_for: Option<SpanRange>,
-    /// With `runs_for`: the share of the processes that exit with status 1 instead of 0.
+    /// With `runs_for`: the fraction of processes that exit with status 1 instead of 0.
     pub fails: Chance,
-    /// The time from SIGTERM until it exits. SIGKILL ends it after the grace period.
+    /// The time from SIGTERM until the program exits. It is killed with SIGKILL after the grace
+    /// period.
     pub stops_after: SpanRange,
 }
 
@@ -112,13 +115,13 @@ pub struct Behaviour {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Deploy {
-    /// Files with whole definitions. Paths are relative to the scenario.
+    /// Files with complete definitions. Paths are relative to the scenario.
     pub files: Vec<String>,
-    /// Definitions, written as in those files.
+    /// Inline definitions, in the same format as in `files`.
     pub definitions: Vec<Value>,
-    /// How the programs of the new version behave. Without an entry, the workload's applies.
+    /// How the programs of the new version behave. The default is the workload's `behave`.
     pub behave: BTreeMap<String, Behaviour>,
-    /// Whether its apps are deployed only when the deployments of earlier steps are done.
+    /// Whether to wait for the deployments of earlier steps before deploying these apps.
     pub waits: bool,
 }
 
@@ -129,7 +132,7 @@ pub enum AppStep {
     Deploy(Deploy),
     /// Sets the number of instances of the app with this id.
     Scale(String, u32),
-    /// Undoes the open deployment of the app with this id, or else its last change.
+    /// Rolls back the running deployment of the app with this id, or else the app's last change.
     RollBack(String),
     /// Replaces all instances of the app with this id.
     Restart(String),
@@ -140,9 +143,9 @@ pub enum AppStep {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ScaleEntry {
-    /// A workload `service`, by its name.
+    /// The name of a `service` workload.
     service: Option<Target>,
-    /// An app of the workload `apps`, by its id.
+    /// The id of an app in the `apps` workload.
     app: Option<String>,
     /// The new number of instances.
     instances: u32,
@@ -166,7 +169,7 @@ impl ScaleEntry {
 pub struct Misbehave {
     /// The frameworks. Replicated schedulers, `apps` and `jobs` cannot misbehave.
     pub of: Target,
-    /// What they do.
+    /// Which rule the frameworks break.
     pub how: Misbehaviour,
 }
 
@@ -175,10 +178,10 @@ pub struct Misbehave {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Misbehaviour {
-    /// It requests offers, and keeps all that it does not use.
+    /// The framework requests offers and never declines the unused ones.
     Hoard,
-    /// It requests all offers and the states of all its tasks, 100 times a second.
+    /// The framework requests all offers and the states of all its tasks, 100 times per second.
     Flood,
-    /// It acknowledges no status update.
+    /// The framework never acknowledges status updates.
     NeverAcknowledge,
 }

@@ -17,7 +17,7 @@ pub enum Kind {
     /// Masters, agents and frameworks.
     #[default]
     Whole,
-    /// Only replicas of the log, without masters around them.
+    /// Only replicas of the log, without the rest of the master.
     Log,
 }
 
@@ -26,14 +26,16 @@ pub enum Kind {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum Release {
-    /// The present release.
+    /// The current release. `current` is an alias.
     #[default]
+    #[serde(alias = "current")]
     Present,
-    /// The previous release. A node of this release is built from the same code, but sends and
-    /// stores only what that release had.
+    /// The previous release. `previous` is an alias. Such a node is built from the same code, but
+    /// sends and stores only the fields of that release.
+    #[serde(alias = "previous")]
     Former,
-    /// The oldest release whose wire format this build can write. Unlike the former release, it
-    /// always lacks fields of the present one.
+    /// The oldest release whose wire format this build can write. Unlike the previous release, it
+    /// always lacks some fields of the current release.
     Oldest,
 }
 
@@ -44,14 +46,14 @@ pub enum Release {
 pub struct Cluster {
     /// Which kinds of nodes the cluster has.
     pub kind: Kind,
-    /// The release that all nodes run at the beginning.
+    /// The release that all nodes run at the start.
     pub release: Release,
-    /// How many masters the cluster has at the beginning.
+    /// The initial number of masters.
     pub masters: u32,
     /// How many more masters can be added while the cluster runs. They are started when they are
     /// added.
     pub spare_masters: u32,
-    /// How many agents the cluster has, or groups of agents.
+    /// The number of agents, or a list of agent groups.
     pub agents: Agents,
     /// The resources of each agent, unless its group sets others.
     pub resources: String,
@@ -61,13 +63,13 @@ pub struct Cluster {
     /// The order in which masters offer agents: `random`, or a placement policy such as `bestfit`.
     #[cfg_attr(test, schemars(with = "Option<crate::reference::forms::Order>"))]
     pub agent_order: Option<AgentOrder>,
-    /// Changes to the masters' configuration.
+    /// Overrides for the masters' configuration.
     pub master: Settings,
-    /// Changes to the agents' configuration.
+    /// Overrides for the agents' configuration.
     pub agent: Settings,
-    /// Changes to the executors' configuration.
+    /// Overrides for the executors' configuration.
     pub executor: Settings,
-    /// Changes to the schedulers' configuration.
+    /// Overrides for the schedulers' configuration.
     pub scheduler: Settings,
     /// The normal behaviour of the network, without faults.
     pub network: Net,
@@ -77,8 +79,8 @@ pub struct Cluster {
     pub host: Hosts,
     /// The normal behaviour of clocks, without faults.
     pub clock: Clocks,
-    /// The state of a real cluster with which the run begins, as `tepui rehearse --scenario`
-    /// writes it.
+    /// A snapshot of a real cluster from which the run starts, as written by `tepui rehearse
+    /// --scenario`.
     pub copy: Option<serde_json::Value>,
 }
 
@@ -136,10 +138,9 @@ impl Cluster {
 /// The agents of a cluster.
 #[derive(Clone, Debug)]
 pub enum Agents {
-    /// This many agents, all alike.
+    /// This many identical agents.
     Count(u32),
-    /// Groups of agents that are alike. The numbers of the agents continue from one group to the
-    /// next.
+    /// Groups of identical agents. Agents are numbered consecutively across the groups.
     Groups(Vec<AgentGroup>),
 }
 
@@ -154,7 +155,7 @@ impl Agents {
     }
 }
 
-/// A group of agents that are alike.
+/// A group of identical agents.
 #[derive(Clone, Debug, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -201,7 +202,7 @@ impl<'de> Deserialize<'de> for Agents {
     }
 }
 
-/// The network's settings. Absent ones have their defaults.
+/// Network settings. All are optional.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
@@ -214,13 +215,13 @@ pub struct Net {
     pub duplication: Chance,
     /// The longest delay between a datagram and its duplicate.
     pub duplication_delay: Option<Span>,
-    /// How long data waits for its acknowledgement during a partition before the connection breaks.
+    /// How long data may stay unacknowledged during a partition before the connection breaks.
     pub stall_timeout: Option<Span>,
-    /// How long it takes until an attempt to connect fails, if there is no answer at all.
+    /// The timeout of a connection attempt that gets no response.
     pub connect_timeout: Option<Span>,
 }
 
-/// The disks' settings. Absent ones have their defaults.
+/// Disk settings. All are optional.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
@@ -229,11 +230,11 @@ pub struct Disks {
     pub latency: Option<Latency>,
     /// The probability that a sync takes much longer than usual.
     pub stall: Chance,
-    /// The longest additional time of such a sync.
+    /// The maximum extra time that a stalled sync takes.
     pub stall_for: Option<Span>,
 }
 
-/// The hosts' settings. Absent ones have their defaults.
+/// Host settings. All are optional.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
@@ -252,6 +253,6 @@ pub struct Hosts {
 pub struct Clocks {
     /// The largest error of wall clocks, in either direction.
     pub skew: Option<Span>,
-    /// The largest drift of monotonic clocks, in millionths, in either direction.
+    /// The maximum drift of monotonic clocks, in parts per million, in either direction.
     pub drift_ppm: u32,
 }

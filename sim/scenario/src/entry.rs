@@ -61,32 +61,31 @@ pub const OCCURRENCES: &[&str] = &[
     "task-unknown",
 ];
 
-/// A step as it is in the file. The variants of [`Action`] explain the keys of the actions.
+/// A step as written in the scenario file. The variants of [`Action`] document the action keys.
 #[derive(Debug, Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct StepEntry {
     /// The time at which the step is executed.
     at: Option<Span>,
-    /// The step is executed when this has happened.
+    /// The event that triggers the step.
     when: Option<When>,
-    /// With `when`: only counts what happens at these nodes.
+    /// With `when`: counts only the events at these nodes.
     of: Option<Target>,
-    /// With `when`: how often it must happen before the step is executed; once if absent.
+    /// With `when`: which occurrence of the event triggers the step. The default is the first.
     nth: Option<u32>,
-    /// How much later the step is executed than `at` or `when` says.
+    /// A delay between the trigger (`at` or `when`) and the step.
     after: Span,
-    /// A further delay, which each seed draws from zero to this.
+    /// An additional random delay, between zero and this value.
     jitter: Span,
     /// Repeats the step at this interval.
     every: Option<Span>,
-    /// How often the step is executed in total. If absent: once, or without end if `every` is
-    /// given.
+    /// How many times the step runs. The default is once, or no limit if `every` is set.
     times: Option<u32>,
-    /// How long the action lasts; until the healing if absent.
+    /// How long the action lasts. By default, it lasts until all faults are healed.
     #[serde(rename = "for")]
     lasts: Option<Span>,
-    /// Whether the run may pass although this step was never executed.
+    /// Whether the run may pass even if this step never ran.
     optional: bool,
 
     crash: Option<Target>,
@@ -113,11 +112,11 @@ pub(super) struct StepEntry {
     scale: Option<ScaleEntry>,
     /// Creates or replaces apps, groups and jobs.
     deploy: Option<Deploy>,
-    /// Undoes the open deployment of the app with this id, or else its last change.
+    /// Rolls back the running deployment of the app with this id, or else the app's last change.
     roll_back: Option<String>,
     /// Replaces all instances of the app with this id, as `tepui restart` does.
     restart_app: Option<String>,
-    /// Frameworks hoard offers, flood the leader, or acknowledge nothing.
+    /// Frameworks hoard offers, flood the leader, or stop acknowledging updates.
     misbehave: Option<Misbehave>,
     fail_tasks: Option<Target>,
     fail_checks: Option<String>,
@@ -251,8 +250,7 @@ pub(super) fn only<T>(options: impl IntoIterator<Item = Option<T>>) -> Result<T,
     }
 }
 
-/// What a step waits for: an occurrence such as `leader-elected`, or a number of them, such as
-/// `task-running: 10`.
+/// The trigger of a step: an event such as `leader-elected`, or a count such as `task-running: 10`.
 #[derive(Debug)]
 pub(crate) struct When {
     occurrence: String,

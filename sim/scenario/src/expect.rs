@@ -7,53 +7,54 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-/// The names of the counts for which a scenario can set bounds. The reference shows the comments.
+/// The names of the counters for which a scenario can set bounds. The comments appear in the
+/// scenario reference, and each must fit on one line.
 pub const COUNTS: &[&str] = &[
     // Elections that a master won.
     "elections",
-    // Elections that were won by another master than the one before.
+    // Elections that were won by a master other than the previous leader.
     "leader_changes",
     // Values that were acknowledged to clients of a cluster of kind `log`.
     "appends",
-    // Processes that ended themselves.
+    // Processes that halted themselves.
     "halts",
     // Agents that were admitted.
     "agents_admitted",
     // Agents that were marked unreachable.
     "agents_unreachable",
-    // Agents that were removed for good.
+    // Agents that were removed permanently.
     "agents_removed",
     // Registrations that a leader accepted from a disk that `clone` has copied.
     "clones_accepted",
-    // Frameworks that were removed for good.
+    // Frameworks that were removed permanently.
     "frameworks_removed",
     // Offers that were made.
     "offers",
     // Processes of tasks that started.
     "task_starts",
-    // Tasks that started in place of an earlier one.
+    // Tasks that replaced an earlier task.
     "task_restarts",
-    // Updates LOST, GONE and DROPPED that schedulers received.
+    // LOST, GONE and DROPPED updates that schedulers received.
     "tasks_lost",
-    // Updates UNREACHABLE that schedulers received.
+    // UNREACHABLE updates that schedulers received.
     "tasks_unreachable",
-    // Updates FAILED and ERROR that schedulers received.
+    // FAILED and ERROR updates that schedulers received.
     "tasks_failed",
-    // Updates KILLED that schedulers received.
+    // KILLED updates that schedulers received.
     "tasks_killed",
-    // Updates FINISHED that schedulers received.
+    // FINISHED updates that schedulers received.
     "tasks_finished",
     // Jobs of `batch` workloads that ended and are not retried.
     "jobs_over",
-    // Leaders that failed or were cut off, if their successor has made an offer since.
+    // Leaders that failed or were cut off, and whose successor has made an offer.
     "failovers",
     // The longest time from a leader's failure to the first offer of its successor.
     "failover_ms",
     // Faults that happened.
     "faults",
-    // Deployments of steps that are done.
+    // Completed deployments that were started by steps.
     "deployments",
-    // The longest time from the request of such a deployment until it was done or superseded.
+    // The longest time from a step's deployment request until it completed or was superseded.
     "deployment_ms",
     // Runs of `jobs` that ended.
     "job_runs",
@@ -77,7 +78,7 @@ pub const GOALS: &[&str] = &[
     "log.stands-still",
 ];
 
-/// Which nodes must run after everything was healed.
+/// Which nodes must be running after all faults are healed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
@@ -90,19 +91,20 @@ pub enum Core {
     Majority,
 }
 
-/// The last phase of a run: everything is healed, and the cluster must reach its goals.
+/// The last phase of a run: all faults are healed, and the cluster must reach its goals.
 #[derive(Clone, Debug, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Liveness {
-    /// The time at which everything is healed. If absent, this is some time after the last fault.
+    /// The time at which all faults are healed. The default is some time after the last fault.
     pub after: Option<Span>,
-    /// How long the cluster may take to reach its goals after that.
+    /// How long the cluster may take to reach its goals after the faults are healed.
     pub within: Span,
-    /// How long the cluster must then stay unchanged. Not checked if absent. With `heal: false`,
-    /// the run only continues for this long, and its demands must hold.
+    /// How long the cluster must stay unchanged after it has reached its goals. Not checked by
+    /// default. With `heal: false`, the run only continues for this long, and its assertions must
+    /// hold.
     pub steady: Option<Span>,
-    /// Which nodes must run after everything was healed.
+    /// Which nodes must be running after all faults are healed.
     pub core: Core,
     /// With `false`, nothing is healed: a lost host stays lost. The goals must then be reached as
     /// soon as every step is over, or from `after` on if that is earlier.
@@ -130,27 +132,28 @@ pub struct Expect {
     /// they are listed here or not. The only exception is `masters.one-acting-leader`, which is
     /// checked only if it is listed.
     pub always: Option<Always>,
-    /// The goals that the cluster must reach after everything was healed. If absent, these are all
-    /// goals that apply to the cluster.
+    /// The goals that the cluster must reach after all faults are healed. The default is all goals
+    /// that apply to the cluster.
     pub eventually: Option<Vec<Eventually>>,
-    /// The largest allowed values of counts. A count that ends in `_ms` also takes a duration.
+    /// Upper bounds for counters. A counter whose name ends in `_ms` also accepts a duration.
     #[serde(deserialize_with = "counts")]
     #[cfg_attr(test, schemars(with = "crate::reference::forms::Counts"))]
     pub at_most: AtMost,
-    /// The smallest allowed values of counts. They ensure that a run in which nothing happened does
-    /// not pass.
+    /// Lower bounds for counters. Use them to fail a run in which nothing happened.
     #[serde(deserialize_with = "counts")]
     #[cfg_attr(test, schemars(with = "crate::reference::forms::Counts"))]
     pub at_least: AtMost,
-    /// For each app, how many instances must serve at every moment, also while faults last. It
-    /// applies from the first moment at which so many serve.
+    /// For each app, how many instances must be ready at all times, even during faults. The check
+    /// starts when that many are ready for the first time. `must_be_ready` is an alias.
+    #[serde(alias = "must_be_ready")]
     pub serving: BTreeMap<String, u32>,
-    /// For each job, how long after every scheduled time its run must have started.
+    /// For each job, the maximum delay between a scheduled time and the start of its run.
     pub on_time: BTreeMap<String, Span>,
-    /// Jobs of which two processes must never run at the same time.
+    /// Jobs that must never have two processes running at the same time.
     pub no_overlap: Vec<String>,
-    /// How long after the beginning of each fault a goal such as `leader` must be reached, or all
-    /// instances of an app such as `/shop` must serve. A further fault starts the time again.
+    /// Recovery deadlines, counted from the start of each fault. A key is a goal such as `leader`,
+    /// or an app such as `/shop`, all of whose instances must be ready. Another fault restarts the
+    /// deadline.
     pub after_each_fault: BTreeMap<String, Span>,
     /// Rare code paths that must have been taken, by the names of their probes.
     pub probes: Vec<String>,
@@ -159,7 +162,11 @@ pub struct Expect {
 fn counts<'de, D: Deserializer<'de>>(source: D) -> Result<AtMost, D::Error> {
     let count = |(name, text): (String, String)| {
         let is_time = name.ends_with("_ms");
-        let duration = parse_duration(&text).ok().filter(|_| is_time);
+        let duration = if is_time {
+            parse_duration(&text).ok()
+        } else {
+            None
+        };
         let millis = duration.map(|duration| duration.as_millis() as u64);
         let Some(value) = millis.or(text.replace('_', "").parse().ok()) else {
             let or = if is_time { ", or a duration" } else { "" };
@@ -196,7 +203,7 @@ impl Expect {
 pub enum Always {
     /// The word `all`.
     Word(String),
-    /// Names of invariants that this scenario is about.
+    /// The names of the invariants that this scenario is about.
     List(Vec<String>),
 }
 
@@ -208,8 +215,8 @@ pub type AtMost = BTreeMap<String, u64>;
 pub struct Eventually {
     /// One of [`GOALS`].
     pub goal: String,
-    /// The time limit for the goal, counted from the healing. If absent, this is the end of the
-    /// last phase.
+    /// The time limit for the goal, counted from when the faults are healed. The default is the end
+    /// of the liveness phase.
     pub within: Option<Duration>,
 }
 
@@ -218,7 +225,7 @@ pub struct Eventually {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Within {
-    /// The time limit for the goal, counted from the healing.
+    /// The time limit for the goal, counted from when the faults are healed.
     pub within: Option<Span>,
 }
 

@@ -8,8 +8,8 @@ pub const NO_PROGRESS: &str = "run.makes-progress";
 /// The name of the invariant that nodes of both releases can read each other's data.
 pub const NEIGHBOURS: &str = "releases.neighbours-read-each-other";
 
-/// The invariants of the whole cluster: their names and what they promise. The invariants of a
-/// single state machine are defined in the core, next to its state.
+/// The names and descriptions of the cluster-wide invariants. The invariants of a single state
+/// machine are defined in the core, next to its state.
 pub const CLUSTER_INVARIANTS: &[(&str, &str)] = &[
     (
         NO_PROGRESS,

@@ -27,9 +27,9 @@ pub enum Latency {
     },
     /// Log-normally distributed, with a long tail as on real networks and disks.
     Lognormal {
-        /// Half of the latencies are below this.
+        /// The median latency.
         median: Span,
-        /// By how many per cent one standard deviation is slower than the median.
+        /// How far one standard deviation lies above the median, in percent.
         spread_percent: u32,
     },
 }

@@ -1,10 +1,10 @@
 //! Scenarios: YAML files with a cluster, its workload, the faults to inject, and what must be true
 //! for a run to pass.
 //!
-//! An unknown key is an error that names the line. Otherwise a misspelt fault would never happen,
-//! and nobody would notice.
+//! An unknown key is an error that includes the line number. Otherwise a misspelt fault would be
+//! skipped without notice.
 //!
-//! This package is apart from the simulator so that the parser is optimised for size, not speed.
+//! This package is separate from the simulator so that the parser is optimised for size, not speed.
 
 mod apps;
 mod cluster;
@@ -81,7 +81,7 @@ pub struct Scenario {
     /// Faults that happen at random.
     #[serde(default)]
     pub random: Option<Random>,
-    /// Settings that are used only with a part of the seeds.
+    /// Settings that apply to only a fraction of the seeds.
     #[serde(default)]
     pub variants: Vec<Variant>,
     /// When everything is healed, and how long the cluster may then take to reach its goals.
@@ -144,7 +144,8 @@ impl Scenario {
             .max()
             .unwrap_or_default();
         let random = self.random.as_ref().and_then(|random| random.until);
-        // The healing must not be what makes such a bound hold.
+        // Wait for the longest recovery deadline, so that it cannot be met just because the faults
+        // were healed.
         let bound = self.expect.after_each_fault.values().max();
         let last = last.max(random.unwrap_or_default().0);
         last + bound.copied().unwrap_or_default().0 + std::time::Duration::from_secs(20)

@@ -1,5 +1,5 @@
-//! The largest scenario. The simulator keeps every node and task in memory, so a mistyped number is
-//! refused before anything is allocated for it.
+//! Size limits for scenarios. The simulator keeps every node and task in memory, so a mistyped
+//! number is rejected before anything is allocated for it.
 
 use crate::{Action, Agents, AppStep, Scenario, Workload};
 use tepui_core::log::membership::MASTERS_MAX;
@@ -9,13 +9,13 @@ pub(crate) const FILE_BYTES_MAX: u64 = 64 << 20;
 const SPARE_MASTERS_MAX: u64 = 1_000;
 const AGENTS_MAX: u64 = 1_000_000;
 
-/// No simulated agent takes less memory.
+/// A lower bound on the memory that one simulated agent uses.
 const AGENT_BYTES_MIN: usize = 4 << 10;
 
-/// Frameworks, instances of replicated schedulers and clients of the log together.
+/// The maximum total of frameworks, replicated scheduler instances and log clients.
 const FRAMEWORKS_MAX: u64 = 100_000;
 
-/// Tasks or entries that are requested at one time.
+/// The maximum number of tasks or log entries that are requested at once.
 const TASKS_MAX: u64 = 10_000_000;
 const ENTRY_BYTES_MAX: u64 = 64 << 20;
 
@@ -43,7 +43,8 @@ pub(crate) fn check(scenario: &Scenario) -> Result<(), String> {
         Agents::Groups(groups) => groups.iter().map(|group| u64::from(group.count)).sum(),
     };
     at_most("cluster: agents", agents, AGENTS_MAX)?;
-    // An allocation that fails later would abort the process. This memory is never touched.
+    // Test the allocation now, because a later failure would abort the process. This memory is
+    // never touched.
     let mut probe = Vec::<u8>::new();
     let needed = agents as usize * AGENT_BYTES_MIN;
     if std::hint::black_box(&mut probe)

@@ -61,7 +61,7 @@ pub fn load(path: &Path) -> Result<Scenario, Bad> {
 
 fn read(path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
-    // A pipe or a device has no length to look at first.
+    // Limit the read itself, because the length of a pipe or a device is not known in advance.
     File::open(path)?
         .take(FILE_BYTES_MAX + 1)
         .read_to_end(&mut bytes)?;
@@ -74,7 +74,7 @@ fn read(path: &Path) -> io::Result<String> {
     String::from_utf8(bytes).map_err(|_| io::Error::other("it is not UTF-8: save it as UTF-8"))
 }
 
-/// Whether a text sets nothing but a seed. Every key has a default, so it would pass without
+/// Whether the scenario sets nothing but a seed. Every key has a default, so it would pass without
 /// testing anything.
 fn is_empty(text: &str) -> bool {
     let lines = text
@@ -125,7 +125,7 @@ pub fn explain(message: &str) -> String {
         None => message,
     };
     let unknown = message.split('`').nth(1);
-    // The release 1cf39c78 had this key.
+    // Releases before 0.2.0 accepted this key.
     if unknown == Some("same_framework_as") {
         return "`same_framework_as` was removed: delete it. For several schedulers with one \
                 framework id, use the workload `replicated: { logic: NAME, instances: 2 }`"
@@ -212,7 +212,8 @@ fn check_names(scenario: &Scenario) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks that steps and demands about apps and jobs have their workload.
+/// Checks that the scenario has the workload that its steps and assertions about apps and jobs
+/// require.
 fn check_demands(scenario: &Scenario) -> Result<(), String> {
     let count = |is: fn(&Workload) -> bool| scenario.workload.iter().filter(|one| is(one)).count();
     let apps = count(|entry| matches!(entry, Workload::Apps(_)));
@@ -246,7 +247,7 @@ fn check_demands(scenario: &Scenario) -> Result<(), String> {
     if apps > 0
         && (expect.at_most.keys().chain(expect.at_least.keys())).any(|name| name == "task_restarts")
     {
-        // That count needs numbered instances.
+        // `task_restarts` requires numbered instances, which apps do not have.
         return Err(
             "expect: with `apps`, use `task_starts` or `serving`, not `task_restarts`".into(),
         );
@@ -467,5 +468,17 @@ mod tests {
             let bad = fails(text);
             assert!(bad.to_string().contains(says), "{text}: {bad}");
         }
+    }
+
+    #[test]
+    fn aliases_mean_the_same_as_the_original_keys() {
+        let text = "cluster: { release: previous }\n\
+                    workload: [ apps: {} ]\n\
+                    expect: { must_be_ready: { /shop: 4 } }";
+        let scenario = parse("test", text).unwrap();
+        assert_eq!(scenario.cluster.release, crate::Release::Former);
+        assert_eq!(scenario.expect.serving["/shop"], 4);
+        let scenario = parse("test", "cluster: { release: current }").unwrap();
+        assert_eq!(scenario.cluster.release, crate::Release::Present);
     }
 }

@@ -17,7 +17,7 @@ pub enum MastersStep {
     Replace(Target),
 }
 
-/// A change as it is in the file: there is a key for each kind, and exactly one of them is given.
+/// A membership change as written in the scenario file. Exactly one key must be set.
 #[derive(Debug, Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]

@@ -11,8 +11,7 @@ use tepui_core::model::DrainConfig;
 /// The default of `--timeout` for `tepui drain --start-first`.
 const MOVES_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// One request of an operator. It is sent again, to the current leader, until there is a final
-/// answer.
+/// One operator request. It is retried against the current leader until there is a final response.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(try_from = "OperatorEntry")]
 pub enum OperatorStep {
@@ -28,13 +27,13 @@ pub enum OperatorStep {
     Deactivate(Target),
     /// Reactivates agents that were drained or deactivated.
     Reactivate(Target),
-    /// Marks agents as gone forever.
+    /// Marks agents as permanently gone.
     MarkGone(Target),
-    /// Schedules a maintenance for the machines of these agents. All earlier schedules are removed.
+    /// Schedules maintenance for the machines of these agents, replacing all earlier schedules.
     Maintenance(Target, MaintenanceWindow),
     /// Takes the machines of these agents down.
     MachinesDown(Target),
-    /// Takes the machines of these agents up again.
+    /// Brings the machines of these agents back up.
     MachinesUp(Target),
     /// Adds the host with this number to the registry. Simulated nodes have no certificates, so the
     /// host is only a record.
@@ -87,7 +86,7 @@ pub struct QuotaStep {
     pub limit: BTreeMap<String, f64>,
 }
 
-/// A request as it is in the file: there is a key for each kind, and exactly one of them is given.
+/// An operator request as written in the scenario file. Exactly one kind of request must be set.
 #[derive(Debug, Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
@@ -107,7 +106,8 @@ pub(crate) struct OperatorEntry {
     reactivate: Option<Target>,
     mark_gone: Option<Target>,
     maintenance: Option<Target>,
-    /// With `maintenance`: the time until it begins; at once if absent. Apps move 5 minutes before.
+    /// With `maintenance`: the time until it starts. The default is immediately. Apps move 5
+    /// minutes earlier.
     starts_in: Option<Span>,
     /// With `maintenance`: its announced length. The default is 1min.
     lasts: Option<Span>,

@@ -1,13 +1,13 @@
-//! The limits of the YAML parser, and its errors in the user's words.
+//! Configures the limits of the YAML parser, and translates its errors for users.
 
 use serde_saphyr::Options;
 
-/// Keys, values, lists and mappings together.
+/// The maximum total of keys, values, lists and mappings.
 const VALUES_MAX: usize = 5_000_000;
 
 const WHOLE: &str = "a whole number from 0 on, without a unit";
 
-/// The parser's words, and ours.
+/// Phrases in the parser's errors, and their replacements.
 const WORDS: [(&str, &str); 17] = [
     (
         "cannot deserialize null into string; use Option<String>",
@@ -46,7 +46,8 @@ const WORDS: [(&str, &str); 17] = [
     ("a nonzero u32", "a number from 1 on"),
 ];
 
-/// Likely guesses for the keys of apps: a part of the error, a part of its line, and the advice.
+/// Common mistakes with the keys for apps. Each entry has a substring of the error, a substring of
+/// the faulty line, and the advice.
 const GUESSES: [(&str, &str, &str); 4] = [
     (
         "a value or settings inside",
@@ -67,11 +68,11 @@ const GUESSES: [(&str, &str, &str); 4] = [
     (
         "",
         "running: {",
-        "A demand for instances of an app is `expect: { serving: { /shop: 4 } }`",
+        "To require ready instances of an app, write `expect: { serving: { /shop: 4 } }`",
     ),
 ];
 
-/// Adds the right key to the error for the line `written`.
+/// Appends advice to the error message if the line `written` contains a common mistake.
 pub(crate) fn advise(message: String, written: &str) -> String {
     let mut guesses = GUESSES.iter();
     match guesses.find(|(error, line, _)| message.contains(error) && written.contains(line)) {
@@ -90,7 +91,7 @@ pub(crate) fn options() -> Options {
     options
 }
 
-/// Replaces the names of Rust's types and of the parser's parts.
+/// Replaces Rust type names and parser jargon in an error message.
 pub(crate) fn plain(message: &str) -> String {
     if message.contains("budget breached") || message.contains("alias replay") {
         return format!(

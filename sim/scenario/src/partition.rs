@@ -25,10 +25,10 @@ pub enum Shape {
     Scatter(Target),
     /// Splits these nodes into two random halves that cannot reach each other.
     Halves(Target),
-    /// As `halves`, but the nodes of each target share a host and stay together.
+    /// Like `halves`, but the nodes of each target share a host and stay together.
     HalvesOfHosts(Vec<Target>),
-    /// Splits the masters that are not named here into two random halves that cannot reach each
-    /// other. The masters that are named still reach both halves.
+    /// Splits all other masters into two random halves that cannot reach each other. The listed
+    /// masters still reach both halves.
     Bridge(Target),
     /// Groups that cannot reach each other.
     Groups(Vec<Target>),
@@ -51,8 +51,7 @@ pub enum Direction {
     In,
 }
 
-/// A partition as it is in the file: there is a key for each shape, and exactly one of them is
-/// given.
+/// A partition as written in the scenario file. Exactly one shape must be set.
 #[derive(Debug, Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]

@@ -17,7 +17,7 @@ pub const REQUESTS: &[&str] = &[
     "delete_token",
 ];
 
-/// Random events in the life of schedulers, executors and clocks.
+/// Random faults of schedulers, executors and clocks.
 pub const LIVES: &[&str] = &[
     "crash_scheduler",
     "crash_executor",
@@ -33,9 +33,9 @@ pub const LIVES: &[&str] = &[
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Random {
-    /// When random faults begin; at the start of the run if absent.
+    /// When random faults start. The default is the start of the run.
     pub from: Option<Span>,
-    /// When random faults end; at the healing if absent.
+    /// When random faults stop. The default is the time at which all faults are healed.
     pub until: Option<Span>,
     /// The probability that a kind of fault is used with a seed. It is drawn for each kind and
     /// seed. If absent, all kinds are used with all seeds. Using only some of the kinds finds more
@@ -46,8 +46,8 @@ pub struct Random {
     pub crash: Option<Rate>,
     /// Hosts lose power, and boot again some time later.
     pub power_cut: Option<Rate>,
-    /// A process is killed and its disk lost. A master is affected only while all other masters
-    /// vote.
+    /// A process is killed and its disk is lost. A master is affected only while all other masters
+    /// are able to vote.
     pub wipe: Option<Rate>,
     /// Processes are stopped with SIGSTOP, and continue some time later.
     pub pause: Option<Rate>,
@@ -57,8 +57,8 @@ pub struct Random {
     pub one_way: Option<Rate>,
     /// The masters are split into two halves that cannot reach each other.
     pub halves: Option<Rate>,
-    /// The leader is cut off. Each new leader is cut off as well, as soon as it has begun to write,
-    /// while the previous one returns.
+    /// The leader is cut off. Each new leader is cut off in turn as soon as it starts to write, and
+    /// the previous leader is reconnected.
     pub relay: Option<Rate>,
     /// Messages from and to some nodes become slow.
     pub clog: Option<Rate>,
@@ -93,7 +93,7 @@ pub struct Random {
     pub drain: Option<Rate>,
     /// Operators deactivate agents, and reactivate them some time later.
     pub deactivate: Option<Rate>,
-    /// Operators mark agents as gone forever.
+    /// Operators mark agents as permanently gone.
     pub mark_gone: Option<Rate>,
     /// Operators take machines down for maintenance, and up again some time later.
     pub maintenance: Option<Rate>,
@@ -110,17 +110,18 @@ pub struct Random {
     pub crash_executor: Option<Rate>,
     /// A scheduler loses its disk, and returns with the same framework id.
     pub forget: Option<Rate>,
-    /// A service gets another number of instances, at most twice its original number.
+    /// A service is scaled to a random number of instances, at most twice its original number.
     pub scale: Option<Rate>,
-    /// A framework is ended for good, and a new one begins some time later.
+    /// A framework is torn down, and a new one starts some time later.
     pub teardown: Option<Rate>,
     /// A monotonic clock runs much too fast or too slow for a while.
     pub drift: Option<Rate>,
-    /// A process is restarted with the previous release, or with the present release if it runs the
+    /// A process is restarted with the previous release, or with the current release if it runs the
     /// previous one.
     pub upgrade: Option<Rate>,
     /// Agents are cut off from the leader, in one direction or both, and still reach the other
-    /// masters. Without `of`, these are all agents in half of the cases, and else a random share.
+    /// masters. Without `of`, this affects all agents half of the time, and otherwise a random
+    /// fraction.
     pub strand: Option<Rate>,
     /// Operators join a new host, and revoke it some time later.
     pub revoke_host: Option<Rate>,
@@ -135,8 +136,8 @@ pub struct Random {
 pub struct Rate {
     /// How often this fault happens per minute, on average.
     pub per_minute: f64,
-    /// The affected nodes. If absent, the fault affects one random node of the role for which it is
-    /// made, mostly a master.
+    /// The affected nodes. The default is one random node of the kind that the fault applies to,
+    /// usually a master.
     #[serde(default)]
     pub of: Option<Target>,
     /// The shortest and the longest duration of this fault.

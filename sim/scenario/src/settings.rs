@@ -1,5 +1,5 @@
-//! Changes to the configurations of masters, agents and schedulers. Settings have the same names as
-//! the fields of the core's configurations. Durations are written like `1min30s`.
+//! Overrides for the configurations of masters, agents and schedulers. Settings have the same names
+//! as the fields of the core's configurations. Durations are written like `1min30s`.
 
 use super::suggest::nearest;
 use crate::units::parse_duration;
@@ -77,8 +77,8 @@ fn merge(value: &mut Value, settings: &Settings) -> Result<(), BadSetting> {
     Ok(())
 }
 
-/// Converts a new value to the format of the old one: if the old value is a duration, a text such
-/// as `1min30s` becomes one.
+/// Converts a new value to the format of the old value. If the old value is a duration, a string
+/// such as `1min30s` is parsed as a duration.
 fn fit(old: &Value, new: &Value) -> Result<Value, String> {
     let Value::String(text) = new else {
         return Ok(new.clone());

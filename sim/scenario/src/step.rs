@@ -15,9 +15,9 @@ use tepui_core::resources::Resources;
 pub struct Step {
     /// When the step is executed.
     pub trigger: Trigger,
-    /// How much later the step is executed than its trigger says.
+    /// The delay between the trigger and the step.
     pub after: Duration,
-    /// The longest further delay. Each run draws its own.
+    /// The maximum additional random delay.
     pub jitter: Duration,
     /// Whether and how the step is repeated.
     pub repeat: Option<Repeat>,
@@ -68,10 +68,10 @@ pub enum Action {
     /// Kills processes with SIGKILL. Writes that are not durable yet may be lost. With `for`, the
     /// processes are started again afterwards.
     Crash(Target),
-    /// Cuts the power of hosts. This also ends the containers of agents, and other nodes receive no
-    /// reset. With `for`, the hosts boot again afterwards.
+    /// Cuts the power of hosts. This also kills the containers of agents, and peers receive no
+    /// connection reset. With `for`, the hosts boot again afterwards.
     PowerCut(Target),
-    /// Kills processes and starts them again, one after the other, the leader last.
+    /// Kills and restarts processes one at a time, the leader last.
     RollingRestart(RollingRestart),
     /// Starts dead processes.
     Start(Target),
@@ -89,7 +89,7 @@ pub enum Action {
     Reset(Target),
     /// Cuts connections between groups of nodes.
     Partition(Partition),
-    /// Ends all partitions, all rules for single messages, and all slowness of nodes.
+    /// Heals all partitions, and removes all message rules and network delays.
     Heal,
     /// Slows down all messages from and to some nodes.
     Clog(Clog),
@@ -115,12 +115,12 @@ pub enum Action {
     Append(AppendStep),
     /// Changes the number of instances of a service or an app.
     Scale(Scale),
-    /// Stops a scheduler, and ends its framework for good.
+    /// Stops a scheduler and tears down its framework.
     Teardown(Target),
     /// Stops a scheduler. The framework and its tasks remain until another scheduler subscribes
     /// with the framework's id.
     Stop(Target),
-    /// Agents are shut down for good.
+    /// Shuts agents down permanently.
     Shutdown(Target),
     /// An operator sends a request to the leader.
     Operator(OperatorStep),
@@ -130,10 +130,10 @@ pub enum Action {
     Apps(AppStep),
     /// Frameworks break the rules of the scheduler API.
     Misbehave(Misbehave),
-    /// Each task of `apps` and `jobs` that starts on these agents exits with status 1 at once.
-    /// Tasks that run already continue.
+    /// Each task of `apps` and `jobs` that starts on these agents immediately exits with status 1.
+    /// Running tasks are not affected.
     FailTasks(Target),
-    /// All instances of the app with this id stop serving and fail their checks. They recover
+    /// All instances of the app with this id stop being ready and fail their checks. They recover
     /// afterwards.
     FailChecks(String),
 }
@@ -256,7 +256,7 @@ pub struct CloneStep {
     pub of: Target,
     /// The agents whose disks are replaced. They keep their addresses.
     pub to: Target,
-    /// Whether the copies keep their own host names, and so ask to join as new agents.
+    /// Whether the clones keep their own host names, and therefore register as new agents.
     #[serde(default)]
     pub renamed: bool,
 }
@@ -270,8 +270,8 @@ pub struct Clog {
     pub nodes: Target,
     /// The longest additional latency.
     pub delay: Span,
-    /// The nodes become slow one after the other, at this interval, and normal again in random
-    /// order (FoundationDB's swizzle-clogging).
+    /// The nodes become slow one at a time, at this interval, and recover in random order
+    /// (FoundationDB's swizzle-clogging).
     #[serde(default)]
     pub swizzle: Option<Span>,
 }
@@ -307,8 +307,8 @@ pub struct Disk {
     /// No space is left.
     #[serde(default)]
     pub full: bool,
-    /// The next sync fails, and the process ends: the kernel would report later syncs as successful
-    /// without writing the data.
+    /// The next sync fails, and the process exits, because the kernel would report later syncs as
+    /// successful without writing the data.
     #[serde(default)]
     pub fail_sync: bool,
     /// Every sync takes this much longer.
@@ -343,7 +343,7 @@ pub struct Disk {
     pub torn: bool,
 }
 
-/// Restarts processes one after the other.
+/// Restarts processes one at a time.
 #[derive(Clone, Debug, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -393,7 +393,7 @@ impl RollingRestart {
 pub struct ClockJump {
     /// The affected nodes.
     pub of: Target,
-    /// How far they jump.
+    /// How far the clocks jump.
     pub by: Span,
     /// Whether the clocks jump back instead of forward.
     #[serde(default)]
@@ -407,7 +407,8 @@ pub struct ClockJump {
 pub struct ClockDrift {
     /// The affected nodes.
     pub of: Target,
-    /// By how many millionths the clocks run too fast. With a negative number, they run too slowly.
+    /// How much too fast the clocks run, in parts per million. A negative number makes them run
+    /// slow.
     pub ppm: i32,
 }
 

@@ -6,7 +6,7 @@ use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer};
 use std::fmt;
 
-/// What a node is for.
+/// The kind of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
     /// A master, or a bare replica of the log.
@@ -66,9 +66,9 @@ impl Target {
     ///
     /// # Errors
     /// When the text is not a target. The message lists the valid forms.
-    pub fn parse(text: &str) -> Result<Target, String> {
+    pub(crate) fn parse(text: &str) -> Result<Target, String> {
         let words: Vec<&str> = text.split_whitespace().collect();
-        let wrong = || format!("'{text}' names nobody: write {FORMS}");
+        let wrong = || format!("'{text}' is not a valid target: write {FORMS}");
         match words.as_slice() {
             ["leader"] => Ok(Target::Leader),
             ["leader", "of", name] => Ok(Target::LeaderOf((*name).to_owned())),

@@ -24,21 +24,29 @@ pub(crate) const UNITS: [(&str, u64); 11] = [
     ("days", 86_400_000_000_000),
 ];
 
-/// Reads `text` as a sum of numbers with units.
+/// A string that is not a duration.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("'{text}' is not a duration: write 500ms, 20s, 1.5s, 3min or 1min30s")]
+pub struct InvalidDuration {
+    /// The rejected input.
+    pub text: String,
+}
+
+/// Parses `text` as a sum of numbers with units.
 ///
 /// # Errors
-/// When the text is not a duration. The message has examples of valid ones.
-pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let hint = || format!("'{text}' is not a duration: write 500ms, 20s, 1.5s, 3min or 1min30s");
+/// If `text` is not a duration. The message has examples of valid ones.
+pub fn parse_duration(text: &str) -> Result<Duration, InvalidDuration> {
+    let invalid = || InvalidDuration { text: text.into() };
     let mut rest = text.trim();
     let mut nanos: u64 = 0;
     if rest.is_empty() {
-        return Err(hint());
+        return Err(invalid());
     }
     while !rest.is_empty() {
         let digits = rest
             .find(|c: char| !c.is_ascii_digit() && c != '.')
-            .ok_or_else(hint)?;
+            .ok_or_else(invalid)?;
         let (number, tail) = rest.split_at(digits);
         let letters = tail
             .find(|c: char| !c.is_ascii_alphabetic())
@@ -47,9 +55,9 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
         let (_, scale) = UNITS
             .iter()
             .find(|(name, _)| *name == unit)
-            .ok_or_else(hint)?;
-        let amount = decimal(number, *scale).ok_or_else(hint)?;
-        nanos = nanos.checked_add(amount).ok_or_else(hint)?;
+            .ok_or_else(invalid)?;
+        let amount = decimal(number, *scale).ok_or_else(invalid)?;
+        nanos = nanos.checked_add(amount).ok_or_else(invalid)?;
         rest = tail.trim_start();
     }
     Ok(Duration::from_nanos(nanos))
@@ -222,19 +230,28 @@ impl<'de> Deserialize<'de> for Chance {
     }
 }
 
+/// A string that is not a usable range of seeds.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidSeeds {
+    /// The input does not have the form `A..B`.
+    #[error("'{0}' is not a range of seeds: write 1..100")]
+    Syntax(String),
+    /// The last seed is less than the first.
+    #[error("'{0}' has no seed: the last is less than the first")]
+    Empty(String),
+}
+
 /// Reads a range of seeds. Both ends are included, as in `tepui plan`: `1..100` is a hundred seeds.
 ///
 /// # Errors
 /// When the text is not a range, or the range is empty.
-pub fn parse_seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
-    let wrong = || format!("'{text}' is not a range of seeds: write 1..100");
+pub fn parse_seeds(text: &str) -> Result<RangeInclusive<u64>, InvalidSeeds> {
+    let wrong = || InvalidSeeds::Syntax(text.into());
     let (first, last) = text.split_once("..").ok_or_else(wrong)?;
     let first: u64 = first.trim().parse().map_err(|_| wrong())?;
     let last: u64 = last.trim().parse().map_err(|_| wrong())?;
     if first > last {
-        return Err(format!(
-            "'{text}' has no seed: the last is less than the first"
-        ));
+        return Err(InvalidSeeds::Empty(text.into()));
     }
     Ok(first..=last)
 }

@@ -1,11 +1,11 @@
-//! Settings that are used only with a part of the seeds.
+//! Settings that apply to only a fraction of the seeds.
 
 use super::Settings;
 use crate::units::Chance;
 use serde::Deserialize;
 
-/// The most variants that a scenario can have, because a plan is built for every combination of
-/// them.
+/// The maximum number of variants in a scenario. It is small because a plan is built for every
+/// combination.
 pub const VARIANTS_MAX: usize = 5;
 
 /// Changed settings for some runs. The seed decides whether a run uses them.
@@ -15,21 +15,21 @@ pub const VARIANTS_MAX: usize = 5;
 pub struct Variant {
     /// The name of the variant, which the timeline shows.
     pub name: String,
-    /// The part of the seeds with which the variant is used.
+    /// The fraction of seeds that use the variant.
     pub share: Chance,
-    /// Changes to the masters' configuration.
+    /// Overrides for the masters' configuration.
     #[serde(default)]
     pub master: Settings,
-    /// Changes to the agents' configuration.
+    /// Overrides for the agents' configuration.
     #[serde(default)]
     pub agent: Settings,
-    /// Changes to the schedulers' configuration.
+    /// Overrides for the schedulers' configuration.
     #[serde(default)]
     pub scheduler: Settings,
-    /// Changes to the configuration of services.
+    /// Overrides for the configuration of `service` workloads.
     #[serde(default)]
     pub service: Settings,
-    /// Changes to the configuration of batches.
+    /// Overrides for the configuration of `batch` workloads.
     #[serde(default)]
     pub batch: Settings,
 }

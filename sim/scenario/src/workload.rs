@@ -17,13 +17,13 @@ pub enum Workload {
     Jobs(Jobs),
     /// Keeps a number of instances running.
     Service(Service),
-    /// Runs jobs to their end.
+    /// Runs jobs to completion.
     Batch(Batch),
     /// Runs one command a few times.
     Execute(Execute),
     /// Reserves resources and creates volumes.
     Reserver(Reserver),
-    /// A scheduler of another crate.
+    /// A custom scheduler, defined in another crate.
     Scheduler(OwnScheduler),
     /// A scheduler that runs as several instances.
     Replicated(ReplicatedScheduler),
@@ -44,7 +44,7 @@ pub struct FrameworkSettings {
     pub checkpoint: bool,
     /// Whether the framework has the capability `PARTITION_AWARE`.
     pub partition_aware: bool,
-    /// Its role.
+    /// The framework's role.
     pub role: String,
     /// Changes to the configuration of the scheduler's driver.
     pub scheduler: Settings,
@@ -93,7 +93,7 @@ pub struct Service {
     pub settings: Settings,
 }
 
-/// A framework that runs jobs to their end. The jobs arrive at random times.
+/// A framework that runs jobs to completion. The jobs arrive at random times.
 #[derive(Clone, Debug, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -158,7 +158,7 @@ pub struct Execute {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Reserver {
-    /// Its name.
+    /// The framework's name.
     #[serde(default = "reserver_name")]
     pub name: String,
     /// How many frameworks of this kind there are. If there are several, a number is added to their
@@ -238,13 +238,14 @@ impl ReplicatedScheduler {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Outside {
-    /// The name of its node, for faults. If absent, it is `outside`.
+    /// The name by which faults refer to the scheduler's node. The default is `outside`.
     pub name: String,
-    /// Exactly this many of its tasks must run at the end.
+    /// The exact number of the scheduler's tasks that must be running at the end.
     pub running: Option<u64>,
-    /// No more of its tasks may run at any time.
+    /// The maximum number of the scheduler's tasks that may run at any time.
     pub running_at_most: Option<u64>,
-    /// It must have received `TASK_FINISHED` for exactly this many tasks at the end.
+    /// The exact number of tasks for which the scheduler must have received `TASK_FINISHED` at the
+    /// end.
     pub finished: Option<u64>,
 }
 

@@ -1,4 +1,4 @@
-//! Simulated users of services and jobs, and the checks of their promises.
+//! Simulated users of the app and job schedulers, and the checks of their invariants.
 
 mod jobs;
 mod ledger;

@@ -1,5 +1,5 @@
-//! A new leader continues where the previous one stopped: restores a second scheduler from the
-//! stored entries, and compares what users can read from both.
+//! Checks that a new leader continues where the previous leader stopped: restores a second
+//! scheduler from the stored entries, and compares what users can read from both.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -13,7 +13,10 @@ use tepui_sim::replicated::Context;
 
 /// The entries that the masters have stored, if they include all writes of the leader.
 pub(crate) fn entries<L: Replicated>(cx: &Context<'_, L>) -> Option<Entries> {
-    let stored = cx.stored().filter(|_| cx.is_stored())?.iter();
+    if !cx.is_stored() {
+        return None;
+    }
+    let stored = cx.stored()?.iter();
     Some(
         stored
             .map(|(key, value)| (key.clone(), Arc::clone(&value.0)))
@@ -41,7 +44,7 @@ pub(crate) fn restore<L: Replicated>(
     L::restore(config, now, 0, rng, entries).map_err(|why| why.to_string())
 }
 
-/// The error describes the first difference.
+/// Compares the leader with a restored scheduler. The error describes the first difference.
 pub(crate) fn compare_services(live: &Services, next: &Services, now: Now) -> Result<(), String> {
     let root = PathId::root();
     same([live, next], |one| {
@@ -66,13 +69,13 @@ pub(crate) fn compare_services(live: &Services, next: &Services, now: Now) -> Re
     same([live, next], |one| Vec::from_iter(one.lasting_state()))
 }
 
-/// An app without the parts that a new leader finds out again.
+/// An app's view without the parts that a new leader recomputes.
 fn stored(view: &AppView) -> AppView {
     let task = |task: &Arc<Task>| {
         let mut task = Task::clone(task);
         task.readiness = None;
         task.is_evacuating = false;
-        // Only changes of the result are stored.
+        // Only changes of a health check's result are stored, so ignore its other details.
         for health in &mut task.health {
             *health = Health {
                 alive: health.alive,
@@ -84,13 +87,14 @@ fn stored(view: &AppView) -> AppView {
     };
     AppView {
         tasks: Arc::new(view.tasks.values().map(task).collect()),
-        // Its text depends on the masters' list of secrets, which each leader receives anew.
+        // The warning's text depends on the masters' list of secrets, which is not stored with the
+        // scheduler.
         secret_warning: view.secret_warning.as_ref().map(|_| String::new()),
         ..view.clone()
     }
 }
 
-/// The error describes the first difference.
+/// Compares the leader with a restored scheduler. The error describes the first difference.
 pub(crate) fn compare_jobs(live: &Jobs, next: &Jobs) -> Result<(), String> {
     same([live, next], |one| {
         Vec::from_iter(one.jobs().map(|status| Arc::clone(status.job())))

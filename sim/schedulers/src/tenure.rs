@@ -1,6 +1,6 @@
-//! Tells when the leader can be held to its timeouts, also in runs with faults.
+//! Determines when the leader's timeouts can be checked, even in runs with faults.
 //!
-//! All times are those of the leader's own clocks, so drift needs no tolerance.
+//! All times come from the leader's own clocks, so drift needs no tolerance.
 
 use std::time::Duration;
 use tepui_core::scheduler::replicated::Replicated;
@@ -9,23 +9,24 @@ use tepui_sim::replicated::Context;
 
 /// How often timeouts are examined.
 const EXAMINED_EVERY: Duration = Duration::from_millis(250);
-/// A larger difference between the two clocks in one step is a jump of the wall clock.
+/// If the wall clock and the monotonic clock diverge by more than this in one step, the wall clock
+/// has jumped.
 const JUMP_MIN_MILLIS: i64 = 50;
 
-/// One leader's term. Replace it by the default for each new leader.
+/// The state of one leader's term. Reset it to the default for each new leader.
 #[derive(Debug, Default)]
 pub(crate) struct Tenure {
     /// Since when the leader has been subscribed without an interruption.
     pub subscribed_at: Option<Time>,
-    /// When its wall clock was last set.
+    /// When the leader's wall clock last jumped.
     pub jumped_at: Option<Time>,
     previous: Option<Now>,
     examined_at: Time,
 }
 
 impl Tenure {
-    /// Call this after each step. Returns whether timeouts should be examined now: the leader
-    /// claims that nothing is due, and has released all its calls and outputs.
+    /// Returns whether timeouts should be checked now: the leader reports that nothing is due, and
+    /// has released all its calls and outputs. Call this after each step.
     pub fn on_step<L: Replicated>(&mut self, cx: &Context<'_, L>, leader: &L, now: Now) -> bool {
         if let Some(previous) = self.previous.replace(now) {
             let passed = now.mono.since(previous.mono).as_millis() as i64;

@@ -32,7 +32,10 @@ impl AccessChecker {
 
     /// Called when a request is answered.
     pub fn on_answer(&mut self, id: RequestId, is_done: bool) {
-        let changes = self.open.remove(&id).filter(|_| is_done);
+        let changes = self.open.remove(&id);
+        if !is_done {
+            return;
+        }
         for change in changes.unwrap_or_default() {
             match change {
                 Change::Revoke { id, .. } => self.revoked.extend([id]),
@@ -50,7 +53,7 @@ impl AccessChecker {
         for id in &self.revoked {
             Broken::unless(access.is_revoked(*id), NAME, || {
                 format!(
-                    "host {} was said to be revoked, but the leader accepts it",
+                    "host {} was reported as revoked, but the leader accepts it",
                     id.0
                 )
             })?;
@@ -58,7 +61,7 @@ impl AccessChecker {
         for id in &self.deleted {
             Broken::unless(!access.tokens.contains_key(id), NAME, || {
                 format!(
-                    "token {} was said to be deleted, but the leader has it",
+                    "token {} was reported as deleted, but the leader still has it",
                     id.0
                 )
             })?;

@@ -1,5 +1,5 @@
-//! Checks that agents and frameworks do not return under later leaders after they were reported as
-//! ended for good.
+//! Checks that agents and frameworks that were reported as permanently removed do not return under
+//! a later leader.
 
 use super::Broken;
 use super::words::{or_none, word_for};
@@ -13,13 +13,13 @@ use tepui_core::registry::{AgentStanding, Registry};
 
 const NAME: &str = "registry.told-ends-are-stored";
 
-/// The agents and frameworks that were reported to schedulers, agents or operators as ended for
-/// good.
+/// The agents and frameworks that were reported to schedulers, agents or operators as permanently
+/// removed.
 #[derive(Debug, Default)]
 pub struct EndsChecker {
     agents: BTreeSet<AgentId>,
     frameworks: BTreeSet<FrameworkId>,
-    /// Calls that end a framework, and that no master has answered yet.
+    /// Teardown calls that no master has answered yet.
     teardowns: BTreeMap<(NodeIndex, CallId), FrameworkId>,
     /// The version of the registry when it was last checked. `None` if it must be checked again.
     checked: Option<u64>,
@@ -54,7 +54,10 @@ impl EndsChecker {
             let task = &status.task_id;
             let state = status.state;
             let standing = word_for(standing);
-            format!("{task} is called {state} since {agent_id} left, which is {standing}")
+            format!(
+                "{task} is reported as {state} because {agent_id} left, but the agent is \
+                     {standing}"
+            )
         })
     }
 
@@ -69,7 +72,10 @@ impl EndsChecker {
         let is_stored = registry.frameworks().removed().contains(framework_id);
         self.on_framework_end(framework_id.clone());
         Broken::unless(is_stored, NAME, || {
-            format!("an agent is told to end framework {framework_id}, which may return")
+            format!(
+                "an agent is told to shut down framework {framework_id}, which may still \
+                     return"
+            )
         })
     }
 
@@ -94,18 +100,17 @@ impl EndsChecker {
         }
     }
 
-    /// Called when a framework was reported as ended.
+    /// Called when a framework was reported as removed.
     pub fn on_framework_end(&mut self, id: FrameworkId) {
         if self.frameworks.insert(id) {
             self.checked = None;
         }
     }
 
-    /// Called after the leader has handled an input, to check its registry.
+    /// Checks the leader's registry after the leader has handled an input.
     ///
     /// # Errors
-    /// If the registry allows an agent or a framework to return that was reported as ended for
-    /// good.
+    /// If the registry would allow a permanently removed agent or framework to return.
     pub fn on_registry(&mut self, registry: &Registry) -> Result<(), Broken> {
         if self.checked == Some(registry.version()) {
             return Ok(());
@@ -117,12 +122,18 @@ impl EndsChecker {
             !matches!(standing, AgentStanding::Gone(_) | AgentStanding::Removed)
         });
         Broken::unless(returned.is_none(), NAME, || {
-            format!("agent {} had left for good, and is back", or_none(returned))
+            format!(
+                "agent {} was removed permanently, and is back",
+                or_none(returned)
+            )
         })?;
         let mut frameworks = self.frameworks.iter();
         let returned = frameworks.find(|id| !registry.frameworks().removed().contains(*id));
         Broken::unless(returned.is_none(), NAME, || {
-            format!("framework {} had ended, and may return", or_none(returned))
+            format!(
+                "framework {} was removed, but may return",
+                or_none(returned)
+            )
         })
     }
 }

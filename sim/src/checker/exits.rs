@@ -14,7 +14,8 @@ pub struct ExitChecker {
 }
 
 impl ExitChecker {
-    /// Called when a process exits by itself, or after a signal to this process alone.
+    /// Called when a process exits on its own, or after a signal that was sent only to this
+    /// process.
     pub fn on_exit(
         &mut self,
         executor: NodeIndex,
@@ -49,7 +50,10 @@ impl ExitChecker {
             self.finished.contains_key(&key)
         };
         Broken::unless(!is_wrong, "tasks.ends-are-true", || {
-            format!("{framework}/{task} is called {state}, but its process ended with status 0")
+            format!(
+                "{framework}/{task} is reported as {state}, but its process exited with \
+                     status 0"
+            )
         })
     }
 }

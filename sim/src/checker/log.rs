@@ -21,13 +21,13 @@ struct Durable {
     snapshot: Position,
 }
 
-/// One replica.
+/// What the checker tracks about one replica.
 #[derive(Clone, Debug, Default)]
 struct Replica {
     durable: Durable,
     /// The newest promise that the replica has made since its process started, durable or not.
     promised: Ballot,
-    /// What the running replica last showed: its promise, its learned position and its incarnation.
+    /// The last observed promise, learned position and incarnation of the running replica.
     seen_promised: Ballot,
     seen_learned: Position,
     seen_incarnation: Option<Incarnation>,
@@ -37,7 +37,7 @@ struct Replica {
     owed: Option<(Option<Incarnation>, Position)>,
 }
 
-/// All replicas of a cluster.
+/// Checks the invariants of the log across all replicas of a cluster.
 #[derive(Debug, Default)]
 pub struct LogChecker {
     replicas: Vec<Replica>,
@@ -86,9 +86,9 @@ impl LogChecker {
     /// Called when a replica's disk is lost, with everything on it.
     pub fn on_wipe(&mut self, replica: usize) {
         let replica = &mut self.replicas[replica];
-        let former = replica.durable.incarnation.or(replica.seen_incarnation);
+        let previous = replica.durable.incarnation.or(replica.seen_incarnation);
         *replica = Replica {
-            owed: Some((former, self.acknowledged)),
+            owed: Some((previous, self.acknowledged)),
             ..Replica::default()
         };
     }
@@ -98,8 +98,8 @@ impl LogChecker {
     pub fn on_loss(&mut self, replica: usize) {
         let acknowledged = self.acknowledged;
         let replica = &mut self.replicas[replica];
-        let former = replica.durable.incarnation.or(replica.seen_incarnation);
-        replica.owed = Some((former, acknowledged));
+        let previous = replica.durable.incarnation.or(replica.seen_incarnation);
+        replica.owed = Some((previous, acknowledged));
     }
 
     /// Called when a restarted replica has read its disk.
@@ -118,7 +118,7 @@ impl LogChecker {
     /// loss of data.
     pub fn on_replica(&mut self, index: usize, node: &Node) -> Result<(), Broken> {
         if self.is_unrecoverable || !node.votes() {
-            // Nothing depends on the promises of a replica that does not vote.
+            // A replica that does not vote is exempt, because nothing depends on its promises.
             return Ok(());
         }
         let replica = &mut self.replicas[index];
@@ -130,10 +130,13 @@ impl LogChecker {
             replica.seen_incarnation = incarnation;
             replica.seen_promised = Ballot::default();
         }
-        if let Some((former, owed)) = replica.owed.take() {
-            let caught_up = former == incarnation || learned >= owed;
+        if let Some((previous, owed)) = replica.owed.take() {
+            let caught_up = previous == incarnation || learned >= owed;
             Broken::unless(caught_up, "log.votes-when-caught-up", || {
-                format!("votes with {learned} learned, its life before may have voted for {owed}")
+                format!(
+                    "votes with {learned} learned, but its previous incarnation may have \
+                         voted for {owed}"
+                )
             })?;
         }
         let before = replica.seen_promised;
@@ -152,7 +155,7 @@ impl LogChecker {
     /// Called when a replica sends a write to its disk.
     ///
     /// # Errors
-    /// If the write breaks an earlier promise.
+    /// If the write is for a lower ballot than the replica has promised.
     pub fn on_write(&mut self, index: usize, write: &Write) -> Result<(), Broken> {
         if self.is_unrecoverable {
             return Ok(());
@@ -235,7 +238,7 @@ impl LogChecker {
             Write::Snapshot(snapshot) => {
                 durable.snapshot = durable.snapshot.max(snapshot.through);
             }
-            // `life_of` and `ballot_of` have read these.
+            // `life_of` and `ballot_of` have already handled these records.
             Write::Standing { .. }
             | Write::Promise { .. }
             | Write::Fence { .. }
@@ -322,7 +325,7 @@ impl LogChecker {
         }
         match self.digests.find(position) {
             Some(known) => Broken::unless(*known == digest, "log.one-value", || {
-                format!("another history up to position {position} was applied elsewhere")
+                format!("another replica applied a different history up to position {position}")
             }),
             None => {
                 self.digests.set(position, digest);
@@ -389,7 +392,7 @@ impl LogChecker {
             self.ballots.pop_first();
         }
         Broken::unless(other.is_none(), "log.one-leader-per-ballot", || {
-            format!("ballot {ballot} was led with before")
+            format!("ballot {ballot} was already used by an earlier leader")
         })
     }
 }

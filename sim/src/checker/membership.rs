@@ -8,7 +8,7 @@ use tepui_core::ids::FrameworkId;
 use tepui_core::model::{TaskState, TaskStatus};
 use tepui_core::registry::{AgentStanding, Registry};
 
-/// Frameworks that have ended.
+/// Tracks the frameworks that were removed.
 #[derive(Debug, Default)]
 pub struct MembershipChecker {
     ended: BTreeSet<FrameworkId>,
@@ -34,7 +34,7 @@ impl MembershipChecker {
             let task = &status.task_id;
             let state = status.state;
             let standing = word_for(standing);
-            format!("{task} is called {state}, but {agent} is {standing} in the registry")
+            format!("{task} is reported as {state}, but {agent} is {standing} in the registry")
         })
     }
 
@@ -46,7 +46,7 @@ impl MembershipChecker {
     /// Called when a master subscribes a scheduler.
     ///
     /// # Errors
-    /// If the scheduler's framework has ended before.
+    /// If the scheduler's framework was removed earlier.
     pub fn on_subscribed(&self, framework: &FrameworkId) -> Result<(), Broken> {
         let has_ended = self.ended.contains(framework);
         Broken::unless(!has_ended, "frameworks.ended-stay-ended", || {
@@ -54,7 +54,7 @@ impl MembershipChecker {
         })
     }
 
-    /// Whether a framework has ended.
+    /// Whether a framework was removed.
     #[must_use]
     pub fn has_ended(&self, framework: &FrameworkId) -> bool {
         self.ended.contains(framework)

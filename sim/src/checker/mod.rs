@@ -1,4 +1,4 @@
-//! Checks promises that the cluster must keep, whatever fails.
+//! Checks the invariants that the cluster must maintain under any fault.
 
 mod access;
 mod ends;
@@ -35,7 +35,7 @@ pub use volumes::VolumeChecker;
 
 use crate::time::SimTime;
 
-/// A broken promise of the cluster.
+/// A violated invariant, with its time and node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// When the violation was found.
@@ -44,24 +44,24 @@ pub struct Violation {
     pub node: String,
     /// The name of the invariant.
     pub invariant: String,
-    /// What was found.
+    /// A description of the state that violates the invariant.
     pub found: String,
 }
 
-/// A broken promise, as a checker reports it.
+/// A violated invariant, as a checker reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broken {
     /// The name of the invariant.
     pub invariant: &'static str,
-    /// What was found.
+    /// A description of the state that violates the invariant.
     pub found: String,
 }
 
 impl Broken {
-    /// Returns an error for `invariant` unless `holds`.
+    /// Checks one condition of an invariant.
     ///
     /// # Errors
-    /// When it does not hold.
+    /// Returns a violation of `invariant` if `holds` is false.
     pub fn unless(
         holds: bool,
         invariant: &'static str,

@@ -67,12 +67,15 @@ impl OfferState {
         let Some(refusal) = declined.find(|refusal| refusal.is_by(framework, role)) else {
             return Ok(());
         };
-        // With quotas, a repeated offer may be right: the agent may have more resources than were
-        // declined, of which a limit allows only the declined part. So this is not checked.
+        // With quotas, a repeated offer may be correct: the agent may have more resources than were
+        // declined, while a limit allows only the declined part. So this case is not checked.
         let is_more = has_quotas || !refusal.resources.contains(&offer.resources);
         Broken::unless(is_more, "offers.declined-stay-away", || {
             let left = refusal.until.since(now);
-            format!("{framework} declined {agent} and is offered no more {left:?} too early")
+            format!(
+                "{framework} declined {agent}, and is offered the same resources {left:?} \
+                     too early"
+            )
         })
     }
 }
@@ -82,7 +85,7 @@ impl OfferState {
 pub struct OfferChecker(BTreeMap<usize, OfferState>);
 
 impl OfferChecker {
-    /// Called when a master begins to lead. All offers that it made before are void.
+    /// Called when a master becomes the leader. All of its earlier offers are invalid.
     pub fn on_leader(&mut self, master: usize) {
         self.0.insert(master, OfferState::default());
     }
@@ -118,7 +121,8 @@ impl OfferChecker {
         }
     }
 
-    /// Called when a leader confirms a subscription. All earlier offers to the framework are void.
+    /// Called when a leader confirms a subscription. All earlier offers to the framework are
+    /// invalid.
     pub fn on_subscribed(&mut self, master: usize, framework: &FrameworkId) {
         if let Some(books) = self.0.get_mut(&master) {
             books
@@ -200,8 +204,8 @@ impl OfferChecker {
     /// Called after a leader has handled an input.
     ///
     /// # Errors
-    /// If an offer is void and its scheduler is subscribed, but the leader has not rescinded the
-    /// offer.
+    /// If an offer is no longer valid and its scheduler is subscribed, but the leader has not
+    /// rescinded the offer.
     pub fn on_handled(&mut self, master: usize, leading: &Leading) -> Result<(), Broken> {
         let Some(books) = self.0.get_mut(&master) else {
             return Ok(());
@@ -217,10 +221,10 @@ impl OfferChecker {
             !standing.contains_key(id) && leading.is_subscribed(&offer.framework_id) == Some(true)
         });
         let result = Broken::unless(void.is_none(), "offers.void-are-rescinded", || {
-            let (id, offer) = void.expect("it is not none");
+            let (id, offer) = void.expect("checked above");
             let framework = &offer.framework_id;
             let agent = &offer.agent_id;
-            format!("{id} of {agent} is void, and {framework} was not told")
+            format!("{id} of {agent} is no longer valid, but {framework} received no RESCIND")
         });
         books.open = standing;
         result
@@ -257,8 +261,7 @@ mod tests {
         Role::new("web").expect("a good role")
     }
 
-    /// Makes an offer of an agent that is in the registry, and returns the invariant that it
-    /// breaks.
+    /// Offers a registered agent, and returns the invariant that the offer violates.
     fn broken(checker: &mut OfferChecker, now: u64, resources: &str) -> Option<&'static str> {
         let books = checker.0.entry(0).or_default();
         let result = books.judge(Time::from_nanos(now), false, &offer(resources));

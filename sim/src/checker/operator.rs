@@ -1,4 +1,4 @@
-//! Checks that completed requests of operators stay in effect, also after another master has become
+//! Checks that completed requests of operators stay in effect, even after another master has become
 //! the leader.
 
 use super::Broken;
@@ -37,7 +37,7 @@ pub struct OperatorChecker {
     down: BTreeSet<MachineId>,
     quotas: BTreeMap<String, QuotaConfig>,
     weights: BTreeMap<String, f64>,
-    /// Reservations and volumes that agents have reported as made.
+    /// Reservations and volumes that agents have reported as created.
     made: Vec<ResourceOperation>,
     /// The version of the registry when it was last checked. `None` if it must be checked again,
     /// because a request was answered.
@@ -112,7 +112,7 @@ impl OperatorChecker {
         let is_made = answer != Answer::Accepted || self.made.contains(operation);
         Broken::unless(is_made, "operators.done-is-kept", || {
             format!(
-                "{id} is called done, but no agent has done its {}",
+                "{id} is reported as done, but no agent has performed its {}",
                 operation.name()
             )
         })
@@ -185,7 +185,7 @@ impl OperatorChecker {
         let aside = self.aside.get(&offer.agent_id);
         Broken::unless(aside.is_none(), name, || {
             let agent = &offer.agent_id;
-            let aside = aside.expect("it is not none");
+            let aside = aside.expect("checked above");
             format!("{agent} is offered, though an operator was told that it is {aside:?}")
         })?;
         let machine = MachineId {
@@ -204,7 +204,7 @@ impl OperatorChecker {
     pub fn on_launch(&self, agent_id: &AgentId) -> Result<(), Broken> {
         let aside = self.aside.get(agent_id);
         Broken::unless(aside.is_none(), "operators.set-aside-is-not-used", || {
-            let aside = aside.expect("it is not none");
+            let aside = aside.expect("checked above");
             format!("something is launched on {agent_id}, which is {aside:?}")
         })
     }
@@ -236,7 +236,7 @@ impl OperatorChecker {
                 Aside::Deactivated => mark.is_some(),
             };
             Broken::unless(kept, "operators.done-is-kept", || {
-                format!("{id} was said to be {aside:?}, but the registry does not have that")
+                format!("{id} was reported as {aside:?}, but the registry does not record that")
             })?;
         }
         for machine in &self.down {
@@ -244,7 +244,7 @@ impl OperatorChecker {
             let kept = mode == Some(MachineMode::Down);
             Broken::unless(kept, "operators.done-is-kept", || {
                 let mode = or_none(mode.map(|mode| format!("{mode:?}")));
-                format!("{machine} was said to be down, but its mode is {mode}")
+                format!("{machine} was reported as down, but its mode is {mode}")
             })?;
         }
         self.check_roles(registry)
@@ -252,7 +252,7 @@ impl OperatorChecker {
 
     fn check_roles(&self, registry: &Registry) -> Result<(), Broken> {
         let state = registry.operator();
-        let role = |name: &str| Role::new(name).expect("the registry took it");
+        let role = |name: &str| Role::new(name).expect("the registry accepted it");
         for (name, config) in &self.quotas {
             let quota = state.quotas.get(&role(name));
             let guaranteed = |amount: &Amount| {
@@ -266,7 +266,7 @@ impl OperatorChecker {
             let kept =
                 config.guarantees.iter().all(guaranteed) && config.limits.iter().all(limited);
             Broken::unless(kept, "operators.done-is-kept", || {
-                format!("the quota of {name} was said to be in force, but is not stored")
+                format!("the quota of {name} was reported as set, but is not stored")
             })?;
         }
         for (name, weight) in &self.weights {
@@ -274,7 +274,10 @@ impl OperatorChecker {
             let kept = stored == Some((weight * 1000.0).round() as i64);
             Broken::unless(kept, "operators.done-is-kept", || {
                 let stored = or_none(stored.map(|milli| milli as f64 / 1000.0));
-                format!("{name} was said to weigh {weight}, but its stored weight is {stored}")
+                format!(
+                    "the weight of {name} was reported as {weight}, but the stored weight is \
+                         {stored}"
+                )
             })?;
         }
         Ok(())

@@ -31,7 +31,9 @@ impl OutcomeChecker {
     /// Called when an agent reports the outcome of an operation.
     pub fn on_report(&mut self, report: &OperationReport) {
         let framework = report.framework_id.as_ref();
-        if let Some(framework) = framework.filter(|_| report.status.operation_id.is_some()) {
+        if report.status.operation_id.is_some()
+            && let Some(framework) = framework
+        {
             self.named.insert(report.uuid, framework.clone());
         }
     }
@@ -48,19 +50,24 @@ impl OutcomeChecker {
     /// leader was elected only recently.
     pub fn on_leader(
         &mut self,
-        (at, leader): (SimTime, NodeIndex),
+        at: SimTime,
+        leader: NodeIndex,
         registry: &Registry,
-        (uuid, update_id): (OperationUuid, UpdateId),
+        uuid: OperationUuid,
+        update_id: UpdateId,
     ) -> Result<(), Broken> {
         let elected = self.elected.get(&leader);
         let is_new = elected.is_some_and(|elected| at.since(*elected) < SOON);
-        let Some(framework) = self.named.get(&uuid).filter(|_| is_new) else {
+        if !is_new {
+            return Ok(());
+        }
+        let Some(framework) = self.named.get(&uuid) else {
             return Ok(());
         };
         let is_over = registry.frameworks().removed().contains(framework);
         let is_received = self.acknowledged.contains(&update_id);
         Broken::unless(is_over || is_received, "operations.outcomes-arrive", || {
-            format!("how {uuid} went is forgotten before {framework} has received it")
+            format!("the outcome of {uuid} is discarded before {framework} has received it")
         })
     }
 }

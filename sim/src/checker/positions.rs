@@ -1,4 +1,4 @@
-//! A value for each position of a log, within a window of positions.
+//! Stores a value for each log position, within a sliding window of positions.
 
 use std::collections::VecDeque;
 use tepui_core::log::Position;

@@ -14,8 +14,8 @@ use tepui_core::resources::{Quantities, Resources, Role, Value};
 pub struct QuotaChecker {
     /// The names of offered resources, by top-level role.
     offered: BTreeMap<Role, BTreeSet<String>>,
-    /// For each leader, how many agents have returned before its first offer. `None` after this
-    /// offer, or once there was no quota, because then nothing must be checked.
+    /// For each leader, how many agents have re-registered before its first offer. `None` after
+    /// that offer, or once there was no quota, because then there is nothing to check.
     awaited: BTreeMap<Ballot, Option<Awaited>>,
 }
 
@@ -55,8 +55,8 @@ impl QuotaChecker {
             *awaited = None;
         }
         if let Some(awaited) = awaited {
-            // The hint is exact, because the agents are in a map, and it avoids counting all
-            // agents.
+            // The size hint is exact because the agents are in a map, and it avoids iterating over
+            // all agents.
             let (known, _) = leading.known_agents().size_hint();
             awaited.most = awaited.most.max(known);
         }
@@ -87,7 +87,10 @@ impl QuotaChecker {
             });
             let invariant = "operators.offers-are-within-limits";
             Broken::unless(beyond.is_none(), invariant, || {
-                format!("{} has {has}, offers included, limits {limits}", view.role)
+                format!(
+                    "{} has {has} including offers, but its limits are {limits}",
+                    view.role
+                )
             })?;
         }
         Ok(())

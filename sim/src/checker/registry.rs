@@ -13,7 +13,7 @@ use tepui_core::registry::{Admission, Registry};
 /// every 64th position of the log.
 const SMALL: usize = 256;
 
-/// What is known of all replicas of the registry.
+/// Compares the replicas of the registry with each other.
 #[derive(Debug, Default)]
 pub struct RegistryChecker {
     digests: Positions<u64>,
@@ -25,7 +25,7 @@ pub struct RegistryChecker {
 /// few entries of the log change them.
 #[derive(Debug, Default)]
 struct Admitted {
-    /// An admission cannot change in place while it is shared with this list.
+    /// Holding these `Arc`s prevents an admission from being modified in place.
     agents: Vec<(AgentId, Arc<Admission>)>,
     digest: Option<u128>,
 }
@@ -36,7 +36,7 @@ impl Admitted {
         let mut pairs = self.agents.iter().zip(now);
         let is_same = self.agents.len() == now.len()
             && pairs.all(|(old, new)| old.0 == *new.0 && Arc::ptr_eq(&old.1, new.1));
-        if let Some(digest) = self.digest.filter(|_| is_same) {
+        if is_same && let Some(digest) = self.digest {
             return digest;
         }
         let agents = now.iter().map(|(id, one)| (id.clone(), Arc::clone(one)));

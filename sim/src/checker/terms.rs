@@ -11,7 +11,7 @@ use tepui_core::registry::Registry;
 /// The terms of all replicated schedulers.
 #[derive(Debug, Default)]
 pub struct TermChecker {
-    /// The terms that an instance has begun, each with the index of its scheduler.
+    /// The terms in which an instance was elected, each with the index of its scheduler.
     begun: BTreeSet<(usize, u64)>,
     /// The scheduler and the term of each launch that no master has passed on yet.
     launches: BTreeMap<TaskId, (String, u64)>,

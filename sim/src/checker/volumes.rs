@@ -11,7 +11,7 @@ use tepui_core::resources::{Resources, Role};
 /// Identifies a volume: its id is unique within a role.
 type Key = (Role, Arc<str>);
 
-/// The promise that is checked here.
+/// The name of the invariant that this module checks.
 const KEPT: &str = "volumes.data-is-kept";
 
 /// The volumes of all agents, by the slot of the agent's node.
@@ -56,7 +56,7 @@ impl VolumeChecker {
         self.forget(agent, volumes);
         Broken::unless(lost.is_none(), KEPT, || {
             let lost = or_none(lost.map(|(_, id)| id));
-            format!("volume {lost} is emptied, and nobody has asked for that")
+            format!("volume {lost} is wiped without a request to destroy it")
         })
     }
 
@@ -73,7 +73,7 @@ impl VolumeChecker {
         let lost = missing.find(|key| !self.doomed.contains(key));
         Broken::unless(lost.is_none(), KEPT, || {
             let lost = or_none(lost.map(|(_, id)| id));
-            format!("volume {lost} is not there any more, it has {total}")
+            format!("volume {lost} is missing; the agent has {total}")
         })
     }
 

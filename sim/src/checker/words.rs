@@ -1,4 +1,4 @@
-//! Describes values in the messages of the checks.
+//! Formats values for the checkers' messages.
 
 use std::fmt::Display;
 use tepui_core::registry::AgentStanding;

@@ -20,7 +20,7 @@ struct Cause {
 pub struct Group {
     /// The verdict of these seeds.
     pub verdict: Option<Verdict>,
-    /// The promise that was broken, or the goal that was not reached.
+    /// The invariant that was violated, or the goal that was not reached.
     pub invariant: String,
     /// The message of the smallest failed seed.
     pub found: String,
@@ -62,7 +62,7 @@ impl Causes {
         };
         let group = self.0.entry(cause).or_default();
         let is_new = group.count == 0;
-        // The group keeps the words of its smallest seed.
+        // The group keeps the message of its smallest seed.
         if is_new || other.seeds.first() < group.seeds.first() {
             std::mem::swap(group, &mut other);
         }

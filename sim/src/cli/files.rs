@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-/// The most scenarios below one directory. All are kept in memory during the run.
+/// The maximum number of scenarios in one directory tree. All of them are kept in memory during the
+/// run.
 const FILES_MAX: usize = 10_000;
 
 /// Replaces each directory by the scenarios below it, in the order of their paths.
@@ -46,7 +47,7 @@ fn add_yaml_files(
     let mut paths = Vec::new();
     for entry in fs::read_dir(directory).map_err(unreadable)? {
         let entry = entry.map_err(unreadable)?;
-        // `.github` and `.gitlab-ci.yml` are no scenarios.
+        // Skip hidden entries such as `.github` and `.gitlab-ci.yml`, which are not scenarios.
         if !entry.file_name().as_encoded_bytes().starts_with(b".") {
             paths.push(entry.path());
         }

@@ -1,4 +1,5 @@
-//! A run as one line of JSON: the same seed gives the same line, byte for byte.
+//! Formats the result of a run as one line of JSON. The same seed gives the same line, byte for
+//! byte.
 
 use crate::run::Outcome;
 use serde_json::{Value, json};

@@ -21,7 +21,7 @@ pub(super) enum Status {
 }
 
 impl Status {
-    /// `wanted` is the number of seeds that were to run.
+    /// Derives the status from a summary. `wanted` is the number of requested seeds.
     pub fn of(summary: &Summary, wanted: u64) -> Status {
         let runs = counted(&summary.runs, "seed");
         if summary.failed == 0 && summary.runs < wanted {
@@ -63,8 +63,8 @@ impl Report {
     ///
     /// # Errors
     /// If the file cannot be written, or seems to be an input.
-    pub fn create(path: &Path, scenarios: &[PathBuf]) -> Result<Report, String> {
-        // In `run --junit a.yaml b.yaml`, the name of the report was forgotten.
+    pub(super) fn create(path: &Path, scenarios: &[PathBuf]) -> Result<Report, String> {
+        // Catch `run --junit a.yaml b.yaml`, where the user forgot the report's file name.
         if let Ok(existing) = path.canonicalize() {
             let ending = existing.extension().and_then(|ending| ending.to_str());
             let is_same = |file: &PathBuf| file.canonicalize().is_ok_and(|file| file == existing);
@@ -80,7 +80,7 @@ impl Report {
         Ok(report)
     }
 
-    pub fn write(&self, cases: &[Case]) -> Result<(), String> {
+    pub(super) fn write(&self, cases: &[Case]) -> Result<(), String> {
         self.store(&xml(cases))
     }
 

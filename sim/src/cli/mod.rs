@@ -15,7 +15,7 @@ mod shrink;
 mod summary;
 
 pub use args::{Show, exit_code};
-pub use one::run_one;
+pub use one::{RunError, run_one};
 
 pub use print::word;
 
@@ -28,10 +28,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// A function that installs a handler for Ctrl-C. The first Ctrl-C then sets this flag instead of
-/// ending the process.
+/// terminating the process.
 pub type WatchInterrupts<'a> = &'a dyn Fn(Arc<AtomicBool>);
 
-/// Runs `tepui sim ARGS`; Ctrl-C ends the process at once.
+/// The argument parser of `tepui sim`, for generating the command reference.
+#[must_use]
+pub fn command() -> clap::Command {
+    Arguments::command()
+}
+
+/// Runs `tepui sim ARGS`. Ctrl-C terminates the process immediately.
 #[must_use]
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     run_watched(arguments, &Schedulers::new(), &|_| {})
@@ -47,7 +53,8 @@ pub fn run_with(
     run_watched(arguments, schedulers, &|_| {})
 }
 
-/// Runs `tepui sim ARGS`. If Ctrl-C ends a run over many seeds, the results so far are printed.
+/// Runs `tepui sim ARGS`. If Ctrl-C interrupts a run over many seeds, the results so far are
+/// printed.
 #[must_use]
 pub fn run_watched(
     arguments: impl IntoIterator<Item = OsString>,

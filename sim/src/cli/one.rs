@@ -6,30 +6,57 @@ use super::{json, print};
 use crate::explain::{self, Filter};
 use crate::observe::{Timeline, Trace, Tracer};
 use crate::run::{Options, Outcome, Pacer, Plan, Run, Verdict};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tepui_core::wire;
 use tepui_render::{say, say_part};
 
-/// With more events than this, the user has to wait for the explanation.
+/// A run with more events than this takes noticeable time to explain, so the user is told.
 const LONG_RUN: u64 = 1_000_000;
 
-/// Runs one seed, and shows it as the flags request. A run with a pacer is not repeated.
+/// Why a single run could not be executed or shown.
+#[derive(Debug, thiserror::Error)]
+pub enum RunError {
+    /// The time filter selects nothing.
+    #[error("--from is later than --until: swap them")]
+    EmptyTimeRange,
+    /// `--node` names a node that the scenario does not have.
+    #[error("--node: no node is called '{name}'{hint}")]
+    UnknownNode {
+        /// The name from the command line.
+        name: String,
+        /// A suggestion to append to the message. May be empty.
+        hint: String,
+    },
+    /// The path of `--html` looks like an input file.
+    #[error("--html would overwrite {}: name a page, as in --html failure.html", .0.display())]
+    WouldOverwrite(PathBuf),
+    /// An output file cannot be written.
+    #[error("{}: {error}", .path.display())]
+    Write {
+        /// The output file.
+        path: PathBuf,
+        /// The error of the operating system.
+        error: std::io::Error,
+    },
+}
+
+/// Runs one seed, and prints the output that the flags request. A run with a pacer is not repeated.
 ///
 /// # Errors
-/// When a filter is invalid, or the page cannot be written.
+/// If a filter is invalid, or the HTML report cannot be written.
 pub fn run_one(
     plan: &Plan,
     seed: u64,
     show: &Show,
     pacer: Option<Box<dyn Pacer>>,
-) -> Result<Verdict, String> {
+) -> Result<Verdict, RunError> {
     Ok(run(plan, seed, show, pacer, None)?.verdict)
 }
 
 pub(super) fn run_as_asked(plan: &Plan, arguments: &RunArguments) -> Result<Outcome, String> {
     let seed = arguments.seed.or(plan.scenario.seed).unwrap_or(SEED);
-    run(plan, seed, &arguments.show, None, Some(arguments))
+    run(plan, seed, &arguments.show, None, Some(arguments)).map_err(|error| error.to_string())
 }
 
 fn run(
@@ -38,7 +65,7 @@ fn run(
     show: &Show,
     pacer: Option<Box<dyn Pacer>>,
     arguments: Option<&RunArguments>,
-) -> Result<Outcome, String> {
+) -> Result<Outcome, RunError> {
     let record = arguments.and_then(|arguments| arguments.record.as_ref());
     let tracer = pacer.as_ref().map(|_| Tracer::new(Trace::default()));
     let options = Options {
@@ -61,11 +88,12 @@ fn run(
         }
         let timeline = std::mem::take(&mut world.observer.timeline);
         let entries = world.recorder.take();
-        // To free a large cluster object by object takes seconds. A second run needs its memory.
+        // Freeing a large cluster object by object takes seconds, so do it only if a second run
+        // needs the memory.
         if outcome.verdict == Verdict::Passed && show.html.is_none() {
             std::mem::forget(world);
         }
-        Ok::<_, String>((outcome, timeline, entries))
+        Ok::<_, RunError>((outcome, timeline, entries))
     });
     let crashed = |text| {
         Ok((
@@ -100,16 +128,16 @@ fn add_story(
     show: &Show,
     filter: &Filter,
     tracer: Option<&Tracer>,
-) -> Result<(), String> {
+) -> Result<(), RunError> {
     let explains = outcome.verdict != Verdict::Passed && !show.json;
     if !explains && show.html.is_none() {
         return Ok(());
     }
     if outcome.events > LONG_RUN && tracer.is_none() {
-        eprintln!("The run is repeated to follow its causes. Ctrl-C skips that.");
+        eprintln!("Repeating the run to trace its causes. Press Ctrl-C to skip this.");
     }
     let story = match tracer {
-        Some(tracer) => explain::tell(outcome, tracer),
+        Some(tracer) => explain::story_from_trace(outcome, tracer),
         None => explain::story(plan, outcome),
     };
     if explains {
@@ -117,14 +145,13 @@ fn add_story(
     }
     if let Some(path) = &show.html {
         write(path, story.html(filter).as_bytes())?;
-        eprintln!("The page is in {}", path.display());
+        eprintln!("Wrote the HTML report to {}", path.display());
     } else if tracer.is_none() {
-        say!("As a page:  {} --html failure.html", outcome.repeat);
+        say!("As HTML:    {} --html failure.html", outcome.repeat);
     }
-    if let Some(program) = plan
-        .command
-        .strip_suffix("run")
-        .filter(|_| explains && tracer.is_none())
+    if explains
+        && tracer.is_none()
+        && let Some(program) = plan.command.strip_suffix("run")
     {
         say!(
             "To shrink:  {program}shrink {} --seed {}",
@@ -135,33 +162,33 @@ fn add_story(
     Ok(())
 }
 
-fn write(path: &Path, bytes: &[u8]) -> Result<(), String> {
-    std::fs::write(path, bytes).map_err(|error| format!("{}: {error}", path.display()))
+fn write(path: &Path, bytes: &[u8]) -> Result<(), RunError> {
+    std::fs::write(path, bytes).map_err(|error| RunError::Write {
+        path: path.into(),
+        error,
+    })
 }
 
-/// In `run --html a.yaml b.yaml`, the name of the page was forgotten.
-fn check_page(plan: &Plan, show: &Show) -> Result<(), String> {
+/// Catches `run --html a.yaml b.yaml`, where the user forgot the report's file name.
+fn check_page(plan: &Plan, show: &Show) -> Result<(), RunError> {
     let Some(page) = show.html.as_ref().and_then(|page| page.canonicalize().ok()) else {
         return Ok(());
     };
     let ending = page.extension().and_then(|ending| ending.to_str());
     let is_scenario = (Path::new(&plan.file).canonicalize()).is_ok_and(|file| file == page);
     if is_scenario || matches!(ending, Some("yaml" | "yml" | "json")) {
-        let page = page.display();
-        return Err(format!(
-            "--html would overwrite {page}: name a page, as in --html failure.html"
-        ));
+        return Err(RunError::WouldOverwrite(page));
     }
     Ok(())
 }
 
-fn filter(show: &Show) -> Result<Filter, String> {
+fn filter(show: &Show) -> Result<Filter, RunError> {
     if show
         .from
         .zip(show.until)
         .is_some_and(|(from, until)| from > until)
     {
-        return Err("--from is later than --until: swap them".into());
+        return Err(RunError::EmptyTimeRange);
     }
     let nanos = |time: Duration| time.as_nanos() as u64;
     Ok(Filter {
@@ -172,12 +199,15 @@ fn filter(show: &Show) -> Result<Filter, String> {
     })
 }
 
-fn check_nodes(run: &Run<'_>, filter: &Filter) -> Result<(), String> {
+fn check_nodes(run: &Run<'_>, filter: &Filter) -> Result<(), RunError> {
     let is_unknown = |name: &&String| !run.node_names().any(|known| known == *name);
     let Some(name) = filter.nodes.iter().find(is_unknown) else {
         return Ok(());
     };
     let near = crate::scenario::nearest(name, run.node_names());
     let hint = near.map_or(String::new(), |near| format!(": did you mean '{near}'?"));
-    Err(format!("--node: no node is called '{name}'{hint}"))
+    Err(RunError::UnknownNode {
+        name: name.clone(),
+        hint,
+    })
 }

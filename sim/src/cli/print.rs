@@ -7,13 +7,13 @@ use std::time::Duration;
 use tepui_core::words::counted;
 use tepui_render::{plain, say};
 
-/// The words for a verdict.
+/// The text that is printed for a verdict.
 #[must_use]
 pub const fn word(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::Passed => "PASSED",
         Verdict::Expectation => "FAILED: not as the scenario expects",
-        Verdict::Safety => "FAILED: a promise was broken",
+        Verdict::Safety => "FAILED: an invariant was violated",
         Verdict::NoProgress => "FAILED: no progress",
         Verdict::Liveness => "FAILED: the cluster did not converge",
         Verdict::Crash => "FAILED: the code panicked",
@@ -56,7 +56,7 @@ pub fn outcome(outcome: &Outcome) {
         outcome.trace_hash
     );
     if outcome.verdict != Verdict::Passed {
-        // The explanation that follows has the reasons.
+        // Omit the reasons here, because the explanation that follows includes them.
         failure(outcome, false);
     }
 }
@@ -72,8 +72,10 @@ pub fn failure(outcome: &Outcome, with_why: bool) {
             violation.found
         );
     }
-    for why in outcome.why.iter().filter(|_| with_why) {
-        say!("  why: {}", plain(&why.text));
+    if with_why {
+        for why in &outcome.why {
+            say!("  why: {}", plain(&why.text));
+        }
     }
     say!("  repeat: {}", outcome.repeat);
 }

@@ -110,8 +110,8 @@ impl<'a> Reporter<'a> {
 
     /// Prints the summary, and returns it.
     pub fn finish(mut self, busy: Duration) -> Summary {
-        // After a run that ended early, some outcomes still wait for that of a smaller seed. They
-        // count, too.
+        // If the run stopped early, some outcomes are still buffered behind a smaller seed. Count
+        // them too.
         for outcome in std::mem::take(&mut self.early).into_values() {
             self.report(&outcome);
         }

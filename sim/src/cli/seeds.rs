@@ -27,11 +27,11 @@ pub(super) const SEED: u64 = 1;
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 /// Runs the scenarios and seeds that the flags request, and returns the worst verdict. Once
-/// `interrupted` is set, no further seed begins, and the results so far are printed.
+/// `interrupted` is set, no further seed starts, and the results so far are printed.
 ///
 /// # Errors
-/// When a scenario is invalid or a file cannot be written.
-pub fn run_all(
+/// If a scenario is invalid or a file cannot be written.
+pub(super) fn run_all(
     arguments: &RunArguments,
     schedulers: &Schedulers,
     interrupted: &AtomicBool,
@@ -55,7 +55,7 @@ pub fn run_all(
     if let Some(report) = report {
         report.write(&cases)?;
     }
-    // The output of a shard ends with its result.
+    // A shard's output must end with its result line, so print no totals after it.
     let is_for_people = !show.json && arguments.shard.is_none();
     if worst.is_ok() && is_for_people && files != arguments.files {
         print_totals(&cases);
@@ -111,7 +111,9 @@ fn run_plan(
     let (summary, busy) = run_many(plan, arguments, &seeds, interrupted);
     let wanted = (seeds.end() - seeds.start()).saturating_add(1);
     let result = (summary.worst(), Status::of(&summary, wanted));
-    if let Some(shard) = arguments.shard.filter(|_| !arguments.show.json) {
+    if !arguments.show.json
+        && let Some(shard) = arguments.shard
+    {
         shards::print(files, plan, all, shard, summary, busy);
     }
     Ok(result)
@@ -205,7 +207,7 @@ fn message_of(payload: &(dyn Any + Send)) -> String {
         .unwrap_or_else(|| "a panic without a message".into())
 }
 
-/// Returns the results, and the CPU time of all threads.
+/// Runs the seeds on several threads. Returns the results, and the CPU time of all threads.
 fn run_many(
     plan: &Plan,
     arguments: &RunArguments,

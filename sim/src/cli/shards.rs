@@ -18,38 +18,44 @@ use std::str::FromStr;
 use std::time::Duration;
 use tepui_render::say;
 
-/// The beginning of a line with a result. The number is the version of its format.
+/// The prefix of a result line. The number is the version of its format.
 const MARK: &str = "tepui-shard-1 ";
 
-/// The most shards of one range of seeds.
+/// The maximum number of shards for one range of seeds.
 const SHARDS_MAX: u32 = 100_000;
 
-/// Of a longer line, only this many bytes are read at a time. A result has a few kB.
+/// The maximum number of bytes that are read as one line. A result takes only a few kB.
 const LINE_BYTES_MAX: u64 = 16 << 20;
 
-/// How many missing shards are named.
+/// How many missing shards are listed in the output.
 const MISSING_SHOWN: usize = 20;
 
 /// One of several equal parts of a range of seeds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shard {
-    /// From 1 to `count`.
+    /// The number of this shard, from 1 to `count`.
     number: u32,
     count: u32,
 }
 
-impl FromStr for Shard {
-    type Err = String;
+/// A value of `--shard` that is not a valid `I/N`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "write I/N, such as 3/10, with I from 1 to N, and N at most {}",
+    SHARDS_MAX
+)]
+pub struct InvalidShard;
 
-    fn from_str(text: &str) -> Result<Shard, String> {
+impl FromStr for Shard {
+    type Err = InvalidShard;
+
+    fn from_str(text: &str) -> Result<Shard, InvalidShard> {
         let shard = text.split_once('/').and_then(|(number, count)| {
             let number = number.trim().parse().ok()?;
             let count = count.trim().parse().ok()?;
             Some(Shard { number, count })
         });
-        shard.filter(Shard::is_valid).ok_or_else(|| {
-            format!("write I/N, such as 3/10, with I from 1 to N, and N at most {SHARDS_MAX}")
-        })
+        shard.filter(Shard::is_valid).ok_or(InvalidShard)
     }
 }
 
@@ -62,7 +68,7 @@ impl Shard {
     ///
     /// # Errors
     /// If there are fewer seeds than shards.
-    pub fn seeds(self, all: &RangeInclusive<u64>) -> Result<RangeInclusive<u64>, String> {
+    pub(super) fn seeds(self, all: &RangeInclusive<u64>) -> Result<RangeInclusive<u64>, String> {
         let total = u128::from(all.end().saturating_sub(*all.start())) + 1;
         let count = u128::from(self.count);
         if total < count {
@@ -75,7 +81,7 @@ impl Shard {
     }
 }
 
-/// What one shard found in one scenario.
+/// The results of one shard for one scenario.
 #[derive(Debug, Serialize, Deserialize)]
 struct Part {
     scenario: String,
@@ -99,7 +105,8 @@ pub fn print(
     summary: Summary,
     busy: Duration,
 ) {
-    // The trace of one seed stands for the code, and for the files that the scenario names.
+    // The trace of one seed serves as a fingerprint of the code, and of the files that the scenario
+    // refers to.
     let first = run_quietly(plan, *all.start(), false);
     let mut hasher = DefaultHasher::new();
     first.trace_hash.hash(&mut hasher);
@@ -127,7 +134,7 @@ type Parts = BTreeMap<(String, u64, u64), BTreeMap<u32, Part>>;
 ///
 /// # Errors
 /// If a file cannot be read, there is no result, or results do not belong together.
-pub fn merge(arguments: &MergeArguments) -> Result<u8, String> {
+pub(super) fn merge(arguments: &MergeArguments) -> Result<u8, String> {
     let mut all = Parts::new();
     for path in &arguments.files {
         let read = match path == Path::new("-") {
@@ -145,7 +152,7 @@ pub fn merge(arguments: &MergeArguments) -> Result<u8, String> {
     }
     let verdicts = all.values().map(|parts| add_up(parts, arguments.verbose));
     let mut worst = verdicts.max().unwrap_or(Verdict::Passed);
-    // A time limit can end all shards in the same scenario.
+    // A batch system's time limit may have stopped all shards in the same scenario.
     for ((_, first, last), parts) in &all {
         let mut later = parts.values().filter_map(|part| part.next.as_ref());
         if let Some(file) = later.find(|file| !all.contains_key(&((*file).clone(), *first, *last)))
@@ -202,7 +209,7 @@ fn add(part: Part, all: &mut Parts) -> Result<(), String> {
             part.scenario
         ));
     }
-    // A shard that was started again counts once, with the attempt that got furthest.
+    // A shard that was restarted counts once, with the attempt that got furthest.
     let earlier = parts.get(&part.shard.number);
     if earlier.is_none_or(|earlier| earlier.summary.runs < part.summary.runs) {
         parts.insert(part.shard.number, part);

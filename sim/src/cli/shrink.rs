@@ -33,7 +33,7 @@ pub(super) fn shrink(
     let most = arguments.runs;
     let mut said_at = Instant::now();
     let bar = progress::bar(file, most, "runs");
-    let shrunk = crate::explain::shrink((file, &text), seed, schedulers, most, &mut |now| {
+    let shrunk = crate::explain::shrink(file, &text, seed, schedulers, most, &mut |now| {
         bar.set_position(now.runs);
         bar.set_message(format!("{} lines", now.lines));
         if bar.is_hidden() && said_at.elapsed() >= LINE_EVERY {
@@ -46,13 +46,18 @@ pub(super) fn shrink(
         !interrupted.load(Ordering::Relaxed)
     });
     bar.finish_and_clear();
-    let shrunk = shrunk.map_err(|why| format!("{file}: {}", tepui_render::plain(&why)))?;
+    let shrunk =
+        shrunk.map_err(|why| format!("{file}: {}", tepui_render::plain(&why.to_string())))?;
     say_part!("{}", shrunk.text);
     let end = match shrunk.is_complete {
-        true => "No further change keeps the failure.",
+        true => "It cannot be shrunk further.",
         false => "The search is not complete: shrink the result again, or raise --runs.",
     };
     let lines = shrunk.text.lines().count();
     eprintln!("{file}: {lines} lines after {} runs. {end}", shrunk.runs);
-    Ok(u8::from(interrupted.load(Ordering::Relaxed)) * EXIT_INTERRUPTED)
+    if interrupted.load(Ordering::Relaxed) {
+        Ok(EXIT_INTERRUPTED)
+    } else {
+        Ok(0)
+    }
 }

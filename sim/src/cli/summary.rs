@@ -13,7 +13,7 @@ use tepui_render::{say, say_part};
 /// How many rows of counters are printed without `--verbose`.
 const ROWS_SHOWN: usize = 10;
 
-/// Sums over many runs. Shards print it, so a new field needs a default.
+/// Totals over many runs. Shards serialise this type, so a new field requires a default.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Summary {
     /// How many runs there were.
@@ -28,7 +28,7 @@ pub struct Summary {
     kinds: BTreeMap<String, u64>,
     counts: BTreeMap<String, u64>,
     probes: BTreeMap<String, u64>,
-    /// How many runs converged after each time, in hundredths of a second.
+    /// A histogram of the time to converge, in hundredths of a second.
     converged: BTreeMap<u64, u64>,
 }
 

@@ -54,11 +54,9 @@ fn read<W: Record>(bytes: &[u8]) -> Read<W> {
             gaps.push(writes.len());
         }
         let payloads = run.iter().map(|record| record.payload.as_slice());
-        writes.extend(
-            payloads.map(|payload| {
-                wire::decode::<W>(payload).expect("a record that checks out decodes")
-            }),
-        );
+        writes.extend(payloads.map(|payload| {
+            wire::decode::<W>(payload).expect("a record with a valid checksum decodes")
+        }));
     }
     let damage = match scan.behind.tail {
         Tail::Corrupt { why, .. } => Some(Damage {
@@ -78,7 +76,7 @@ fn read<W: Record>(bytes: &[u8]) -> Read<W> {
 pub fn check_round_trip<W: Record>(writes: &[W], gaps: &[usize]) {
     let bytes = file_of(writes.iter(), gaps);
     let read = read::<W>(&bytes);
-    assert_eq!(read.writes, writes, "a journal gives back what was written");
+    assert_eq!(read.writes, writes, "a journal returns what was written");
     assert_eq!(read.gaps, gaps, "and nothing else is missing");
     assert_eq!(read.damage, None, "an intact journal is not damaged");
 }
@@ -105,7 +103,7 @@ pub fn check_torn<W: Record>(writes: &[W], gaps: &[usize], last: &W, rng: &mut R
         read.writes, writes,
         "a torn record is cut, and nothing else"
     );
-    assert_eq!(read.damage, None, "a torn record is no damage");
+    assert_eq!(read.damage, None, "a torn record does not count as damage");
 }
 
 /// Changes one byte of the journal, and returns what a restarted process reads after that. `None`

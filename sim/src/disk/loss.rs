@@ -9,7 +9,7 @@ use tepui_core::rng::Rng;
 /// How many random records are tried. If none of them is suitable, the disk stays intact.
 const DRAWS: usize = 16;
 
-/// How far the log was learned and accepted, according to one record.
+/// The learned and accepted log positions, according to one record.
 #[derive(Clone, Copy, Debug, Default)]
 struct Reach {
     learned: Position,

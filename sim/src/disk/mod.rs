@@ -41,7 +41,7 @@ impl Default for DiskConfig {
 /// The faults that were injected into one node's disk.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DiskFaults {
-    /// No space is left: the next write ends the process.
+    /// No space is left: the next write halts the process.
     pub full: bool,
     /// The next sync fails. The kernel then treats the pages as clean, so a second sync would
     /// succeed without writing them.

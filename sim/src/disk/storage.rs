@@ -35,8 +35,8 @@ impl Record for scheduler::Write {
 /// The number of lanes of each disk.
 const LANES: usize = 2;
 
-/// One in this many restarts checks that its journal can be encoded and read back, unless the
-/// journal has more records than the second number.
+/// One in this many restarts checks that its journal can be encoded and read back. The next
+/// constant limits the number of records for this check.
 const BYTES_ONE_IN: u64 = 16;
 const BYTES_RECORDS_MAX: usize = 4_096;
 
@@ -53,14 +53,14 @@ pub struct Storage<W> {
     /// that follow them.
     gaps: Vec<usize>,
     damage: Option<log::Damage>,
-    /// How many records of the journal have become durable, without those that were lost again.
+    /// How many journal records have become durable, not counting records that were lost later.
     reached: u64,
     /// The value of `reached` when the mark of the journal was last updated. The mark is stored
     /// outside of the disk. A restart compares it with the journal, to detect lost records.
     marked: u64,
     /// The copy that `restore` uses.
     copy: Option<Copy<W>>,
-    /// Its injected faults.
+    /// The faults that were injected into this disk.
     pub faults: DiskFaults,
 }
 
@@ -200,7 +200,7 @@ impl<W: Record> Storage<W> {
     /// would be lost. If `marked` is set, the mark survives and shows the loss.
     pub fn cut(&mut self, marked: bool, rng: &mut Rng) -> bool {
         let all = self.durable[0].len();
-        // Records that the mark does not cover were never reported as durable. So losing only these
+        // Records that the mark does not cover were never reported as durable, so losing only them
         // is not a fault.
         let unmarked = self.reached.saturating_sub(self.marked) as usize;
         let relied_on = all.saturating_sub(unmarked);
@@ -228,7 +228,7 @@ impl<W: Record> Storage<W> {
     /// Replaces the durable data by the saved copy. Returns `false` if no record that the mark
     /// covers would be lost. If `marked` is set, the mark survives and shows the loss.
     pub fn restore(&mut self, marked: bool) -> bool {
-        // Records that the mark does not cover were never reported as durable. So losing only these
+        // Records that the mark does not cover were never reported as durable, so losing only them
         // is not a fault.
         let Some(copy) = self.copy.take_if(|copy| copy.reached < self.marked) else {
             return false;

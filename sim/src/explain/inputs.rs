@@ -85,9 +85,10 @@ impl World {
             let (known, set_by) = trace.timers.entry(index).or_default();
             let deadline = machine.deadline();
             if deadline != *known {
-                // A later deadline belongs to a timer that some earlier event has set.
+                // A later deadline belongs to a timer that an earlier event set.
                 let is_new = !trace.story.is_timer() && (known.is_none() || deadline < *known);
-                (*known, *set_by) = (deadline, current.filter(|_| is_new));
+                *known = deadline;
+                *set_by = if is_new { current } else { None };
             }
             let (leads, follows) = standing(machine);
             trace.story.set(State::Leads, slot, leads);
@@ -107,7 +108,7 @@ impl World {
     }
 }
 
-/// The id that a message gives to its receiver.
+/// The agent id or framework id that a message assigns to its receiver.
 fn id_in(payload: &Payload) -> Option<&str> {
     match payload {
         Payload::MasterToAgent(ToAgent::Registered { agent_id, .. }) => Some(agent_id.as_str()),

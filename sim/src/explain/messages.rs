@@ -1,4 +1,5 @@
-//! Describes inputs in a few words. The ids in these words link the events about one thing.
+//! Describes inputs in a few words. The ids in these descriptions link the events about the same
+//! task or node.
 
 use crate::kind;
 use crate::world::{Delivery, Payload};
@@ -9,10 +10,10 @@ use tepui_core::message::{agent, executor};
 use tepui_core::model::{OfferOperation, TaskInfo, TaskState, TaskStatus};
 use tepui_explain::{Input, Weight};
 
-/// The most items of a list that are named.
+/// The maximum number of list items in a description.
 const NAMED_MAX: usize = 24;
 
-/// Messages that are sent all the time, and say nothing new.
+/// Periodic messages that carry no new information.
 const ROUTINE: [&str; 7] = [
     "heartbeat",
     "heartbeat-ack",
@@ -114,7 +115,9 @@ fn message(payload: &Payload) -> (Input, Weight, String) {
             | executor::Event::Acknowledged { task_id, .. } => named(event, task_id.as_str()),
             _ => named(event, ""),
         },
-        Payload::Log(_) | Payload::End => unreachable!("these are no messages on connections"),
+        Payload::Log(_) | Payload::End => {
+            unreachable!("these messages are not sent on connections")
+        }
     }
 }
 

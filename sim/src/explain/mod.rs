@@ -1,10 +1,11 @@
-//! Explains a run. It is repeated with a tracer for this, so that other runs pay nothing.
+//! Explains a run by repeating it with a tracer, so that other runs have no tracing overhead.
 
 mod inputs;
 mod messages;
 mod shrinker;
 
 pub use shrinker::shrink;
+pub use tepui_explain::shrink::ShrinkError;
 pub use tepui_explain::{Filter, Story};
 
 use crate::checker::CLUSTER_INVARIANTS;
@@ -16,8 +17,8 @@ use crate::world::World;
 use tepui_core::{agent, allocator, log, master, registry, scheduler};
 use tepui_explain::{Failure, Recorder, Series};
 
-/// For how many events before its discovery a broken invariant of a node is checked at each input.
-/// A check walks all nodes of the cluster, so this is divided by their number.
+/// How many events before its detection a node's violated invariant is checked after every input. A
+/// check visits all nodes of the cluster, so this budget is divided by their number.
 const CHECKS_MAX: u64 = 2_000_000;
 
 /// Runs one seed as fast as possible. If the code panics, this becomes the verdict.
@@ -26,21 +27,31 @@ pub fn outcome(plan: &Plan, seed: u64) -> Outcome {
     run_quietly(plan, seed, false)
 }
 
-/// Like [`outcome`], but also returns the cluster at the end.
-///
-/// # Errors
-/// The message of a panic.
-pub fn outcome_and_world(plan: &Plan, seed: u64) -> Result<(Outcome, World), String> {
-    catch(|| Run::new(plan, seed, Options::default()).finish())
+/// A panic that was caught during a run.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct Panic {
+    /// The panic's message, with its position in the source code.
+    pub message: String,
 }
 
-/// Repeats the run that had this outcome, and follows which event led to which.
+/// Like [`outcome`], but also returns the final state of the cluster.
+///
+/// # Errors
+/// If the code panics.
+pub fn outcome_and_world(plan: &Plan, seed: u64) -> Result<(Outcome, World), Panic> {
+    catch(|| Run::new(plan, seed, Options::default()).finish()).map_err(|message| Panic { message })
+}
+
+/// Repeats the run that had this outcome, and traces which event caused which.
 #[must_use]
 pub fn story(plan: &Plan, outcome: &Outcome) -> Story {
-    let first = outcome
-        .violations
-        .first()
-        .filter(|_| outcome.verdict != Verdict::Crash);
+    // A panic has neither a time nor an invariant to watch.
+    let first = if outcome.verdict == Verdict::Crash {
+        None
+    } else {
+        outcome.violations.first()
+    };
     let checked = CHECKS_MAX / (u64::from(plan.scenario.cluster.agents.count()) + 10);
     let from = outcome.events.saturating_sub(checked);
     let of_node = first.filter(|v| CLUSTER_INVARIANTS.iter().all(|(id, _)| *id != v.invariant));
@@ -50,7 +61,7 @@ pub fn story(plan: &Plan, outcome: &Outcome) -> Story {
         ..Trace::default()
     });
     let again = traced(plan, outcome.seed, &tracer);
-    tell(again.as_ref().unwrap_or(outcome), &tracer)
+    story_from_trace(again.as_ref().unwrap_or(outcome), &tracer)
 }
 
 /// Runs one seed with a tracer. `None` if the code panics.
@@ -63,7 +74,7 @@ pub(crate) fn traced(plan: &Plan, seed: u64, tracer: &Tracer) -> Option<Outcome>
 }
 
 /// The story of a run that was traced.
-pub(crate) fn tell(outcome: &Outcome, tracer: &Tracer) -> Story {
+pub(crate) fn story_from_trace(outcome: &Outcome, tracer: &Tracer) -> Story {
     let trace = tracer.take();
     let mut failure = failure(outcome, &trace);
     let mut story = trace.story.finish();
@@ -72,7 +83,7 @@ pub(crate) fn tell(outcome: &Outcome, tracer: &Tracer) -> Story {
         let name = first.node.split('/').next().unwrap_or_default();
         failure.node = story.names.get(name).copied();
         if outcome.verdict == Verdict::Crash {
-            // A panic has no moment of its own: it ends the last event.
+            // A panic has no timestamp, so use the time of the last event.
             failure.at = story.end;
             failure.event = story.events.len().checked_sub(1);
             failure.node = story.events.last().and_then(|event| event.node);
@@ -102,32 +113,39 @@ fn failure(outcome: &Outcome, trace: &Trace) -> Option<Failure> {
     let mut found = first.found.clone();
     let of_cluster = CLUSTER_INVARIANTS.iter().find(|(id, _)| id == name);
     let promise = of_cluster.map(|(_, promise)| *promise);
-    let mut expected = match promise.or_else(|| promise_of_node(name)) {
+    let mut expected = match promise.or_else(|| node_invariant_description(name)) {
         Some(promise) => format!("{promise} ({name})"),
         None => name.clone(),
     };
     let judged = outcome.judged.iter().find(|j| j.expectation == *name);
     let last = judged.and_then(|judged| judged.events.last());
-    // A count says little, but the event that exceeded its bound names the things concerned.
-    if let Some(last) = last.filter(|_| name.starts_with("at_most")) {
+    // A count alone says little. The event that exceeded the bound names the tasks and nodes
+    // involved.
+    if name.starts_with("at_most")
+        && let Some(last) = last
+    {
         expected = format!("{name}, but it is {found}");
         found.clone_from(&last.text);
     }
-    // Goals and lower bounds are missed at the end of a run, and not in the event before.
+    // Goals and lower bounds fail at the end of a run, so the last event is not their cause.
     let has_event = last.is_some() || judged.is_none();
     // Other gauges may fall at the same moment, in later events.
     let gauge = name
         .strip_prefix("serving: ")
         .map(|demand| format!("serving {demand}"));
-    let marked = trace
-        .story
-        .marked(first.at.0, gauge.as_ref().unwrap_or(&found))
-        .filter(|_| has_event);
-    // The name of a job cannot be told from other words, as that of an app can.
+    let marked = if has_event {
+        trace
+            .story
+            .marked(first.at.0, gauge.as_ref().unwrap_or(&found))
+    } else {
+        None
+    };
+    // Unlike an app id, a job name looks like any other word, so pass it explicitly.
     let of_job = name.strip_prefix("on_time: ");
     let mut at = first.at;
     let mut event = marked;
-    // Later events may have added to the damage. The first numbers fit the end of the chain.
+    // Later events may have made the violation worse. Report its first values, which match the end
+    // of the chain.
     if let Some((serial, since, then)) = &trace.broken_in {
         (at, event) = (*since, trace.story.index(Some(*serial)).or(marked));
         if at < first.at {
@@ -145,8 +163,8 @@ fn failure(outcome: &Outcome, trace: &Trace) -> Option<Failure> {
     })
 }
 
-/// What an invariant of a single state machine promises.
-fn promise_of_node(name: &str) -> Option<&'static str> {
+/// The description of an invariant of a single state machine.
+fn node_invariant_description(name: &str) -> Option<&'static str> {
     macro_rules! find {
         ($($list:expr),*) => {
             None$(.or($list.iter().find(|one| one.id == name).map(|one| one.why)))*

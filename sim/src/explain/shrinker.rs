@@ -4,43 +4,45 @@ use crate::checker::known_invariants;
 use crate::framework::Schedulers;
 use crate::run::{Plan, Verdict};
 use std::path::Path;
-use tepui_explain::shrink::{self, Cause, Drawn, Progress, Runner, Shrunk};
+use tepui_explain::shrink::{self, Cause, Drawn, Progress, Runner, ShrinkError, Shrunk};
 use tepui_explain::without_numbers;
 
 struct Candidates<'a> {
     file: &'a str,
     schedulers: &'a Schedulers,
     plan: Option<Plan>,
-    go_on: &'a mut dyn FnMut(&Progress) -> bool,
+    should_continue: &'a mut dyn FnMut(&Progress) -> bool,
 }
 
-/// Finds the smallest scenario that fails as `text` does with this seed, in at most so many runs.
-/// `go_on` is called before each run, and ends the search by returning `false`.
+/// Finds the smallest scenario that fails the same way as `text` does with this seed, in at most
+/// `runs` runs. `should_continue` is called before each run, and stops the search by returning
+/// `false`.
 ///
 /// # Errors
-/// When the scenario is invalid or passes, or if an empty one fails in the same way.
+/// If the scenario is invalid or passes, or if an empty scenario fails in the same way.
 pub fn shrink(
-    (file, text): (&str, &str),
+    file: &str,
+    text: &str,
     seed: u64,
     schedulers: &Schedulers,
     runs: u64,
-    go_on: &mut dyn FnMut(&Progress) -> bool,
-) -> Result<Shrunk, String> {
+    should_continue: &mut dyn FnMut(&Progress) -> bool,
+) -> Result<Shrunk, ShrinkError> {
     let directory = Path::new(file).parent().unwrap_or(Path::new(""));
     let mut candidates = Candidates {
         file,
         schedulers,
         plan: None,
-        go_on,
+        should_continue,
     };
     shrink::shrink(text, directory, seed, runs, &mut candidates)
 }
 
 impl Runner for Candidates<'_> {
-    fn load(&mut self, text: &str) -> Result<(), String> {
+    fn load(&mut self, text: &str) -> Result<(), ShrinkError> {
         let scenario = crate::scenario::parse(self.file, text);
         let plan = scenario.and_then(|scenario| Plan::new(self.file, scenario, self.schedulers));
-        self.plan = Some(plan.map_err(|bad| bad.to_string())?);
+        self.plan = Some(plan.map_err(|bad| ShrinkError::InvalidScenario(bad.to_string()))?);
         Ok(())
     }
 
@@ -59,8 +61,8 @@ impl Runner for Candidates<'_> {
             .unwrap_or_default()
             .1;
         let words = without_numbers(&format!("{name}: {found} {event}"));
-        // Simulated users have few messages for many causes. To fail "after 0 scheduled times" is
-        // not the same as to fail after some.
+        // Simulated users use the same message for many causes, so distinguish zero from other
+        // numbers: failing "after 0 scheduled times" differs from failing after several.
         let of_users = outcome.verdict == Verdict::Safety && !is_bug;
         let has_zero = of_users && found.contains(" 0 ") && !found.contains(" 0 more");
         let absences = ["at_least", "probe", "faults,", "operations,"];
@@ -68,7 +70,7 @@ impl Runner for Candidates<'_> {
             key: format!("{:?} {words} {obstacles} {has_zero}", outcome.verdict),
             text: format!("{name}: {found}"),
             events: outcome.events,
-            is_demand: !is_bug,
+            is_expectation: !is_bug,
             is_absence: absences.iter().any(|start| name.starts_with(start)),
         })
     }
@@ -78,7 +80,7 @@ impl Runner for Candidates<'_> {
         plan.map(|plan| plan.drawn(seed)).unwrap_or_default()
     }
 
-    fn go_on(&mut self, progress: &Progress) -> bool {
-        (self.go_on)(progress)
+    fn should_continue(&mut self, progress: &Progress) -> bool {
+        (self.should_continue)(progress)
     }
 }

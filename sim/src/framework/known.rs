@@ -1,4 +1,4 @@
-//! The scheduler logics of this project.
+//! The scheduler logics that are built into the simulator.
 
 use super::reserver::{self, Reserver};
 use super::{Framework, Simulated, Start};
@@ -8,10 +8,10 @@ use tepui_core::frameworks::service::{self, Service};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::RecoverError;
 
-/// A scheduler logic of this project, with its configuration.
+/// A built-in scheduler logic, with its configuration.
 #[derive(Clone, Debug)]
-pub enum Known {
-    /// Runs commands to their end.
+pub enum BuiltIn {
+    /// Runs commands to completion.
     Execute(execute::Config),
     /// Keeps instances running.
     Service(service::Config),
@@ -21,17 +21,17 @@ pub enum Known {
     Reserver(reserver::Config, Rng),
 }
 
-impl Known {
+impl BuiltIn {
     pub(super) fn start(&self, start: Start<'_>) -> Result<Box<dyn Framework>, RecoverError> {
         const CHECKED: &str = "the configuration was checked when the scenario was read";
         match self {
-            Known::Execute(config) => start.with(Execute::new(config.clone()).expect(CHECKED)),
-            Known::Service(config) => start.with(Service::new(config.clone()).expect(CHECKED)),
+            BuiltIn::Execute(config) => start.with(Execute::new(config.clone()).expect(CHECKED)),
+            BuiltIn::Service(config) => start.with(Service::new(config.clone()).expect(CHECKED)),
             // Each start of the scheduler draws the same jobs, because the stream is copied.
-            Known::Batch(config, jobs) => {
+            BuiltIn::Batch(config, jobs) => {
                 start.with(Batch::new(config.clone(), jobs).expect(CHECKED))
             }
-            Known::Reserver(config, dice) => {
+            BuiltIn::Reserver(config, dice) => {
                 let role = start.info.roles[0].clone();
                 start.with(Reserver::new(config.clone(), role, dice.clone()).expect(CHECKED))
             }
@@ -63,8 +63,11 @@ impl Simulated for Service {
 
 impl Simulated for Batch {
     fn missing(&self) -> Option<String> {
+        if self.is_done() {
+            return None;
+        }
         let open = self.outstanding().max(1) as u64;
-        some(open, "jobs are not over").filter(|_| !self.is_done())
+        some(open, "jobs are not over")
     }
 }
 

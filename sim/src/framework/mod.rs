@@ -1,13 +1,13 @@
 //! Runs schedulers in the simulator: the core's driver with any [`Logic`].
 //!
-//! A logic that implements [`Simulated`] can take part in scenarios. The logics of this project are
-//! in [`known`]; [`Schedulers`] adds logics of other crates.
+//! A logic that implements [`Simulated`] can take part in scenarios. The built-in logics are in
+//! [`known`], and [`Schedulers`] adds logics from other crates.
 
 mod known;
 pub mod reserver;
 mod schedulers;
 
-pub use known::Known;
+pub use known::BuiltIn;
 pub use schedulers::{OwnLogic, Schedulers};
 
 use std::any::Any;
@@ -29,8 +29,9 @@ pub struct Finished<'a> {
     /// The tasks for which the scheduler has received FINISHED. Use these to check an order, such
     /// as "no second stage before the first".
     pub told: Vec<&'a TaskId>,
-    /// The tasks for which the scheduler has also acknowledged FINISHED. Before that, it has
-    /// written this state to its disk. So if it repeats their work, it has lost its state.
+    /// The tasks for which the scheduler has also acknowledged FINISHED. It persists that state
+    /// before acknowledging it, so repeating the work of such a task means that the scheduler has
+    /// lost its state.
     pub acknowledged: Vec<&'a TaskId>,
 }
 
@@ -40,31 +41,31 @@ pub trait Simulated: Logic + fmt::Debug {
     /// is left. At the end of a run, when all faults are healed, each framework must reach this.
     fn missing(&self) -> Option<String>;
 
-    /// Checks which tasks of the framework run at the same time. Called at each start of a process,
-    /// with the ids of all tasks that have a running process, whatever state the scheduler assumes.
+    /// Checks which tasks of the framework run at the same time. Called whenever a process starts,
+    /// with the ids of all tasks that have a running process, regardless of the scheduler's view.
     ///
     /// # Errors
-    /// Describes the broken promise, such as `two backups of one database run at once`.
+    /// Describes the violated invariant, such as `two backups of one database run at once`.
     fn check_running(running: &[&TaskId]) -> Result<(), String> {
         let _ = running;
         Ok(())
     }
 
-    /// Checks a task that starts against the tasks that finished before. The scheduler may be dead
-    /// at this moment, so the function has neither its state nor its settings: what it needs must
-    /// be in the task ids.
+    /// Checks a starting task against the tasks that finished earlier. The scheduler may be dead at
+    /// this moment, so the function has neither its state nor its settings: the task ids must
+    /// contain everything that it needs.
     ///
     /// # Errors
-    /// Describes the broken promise, such as `the backup of a database is made again`.
+    /// Describes the violated invariant, such as `the backup of a database is made again`.
     fn check_started(started: &TaskId, finished: &Finished<'_>) -> Result<(), String> {
         let _ = (started, finished);
         Ok(())
     }
 }
 
-/// The checks that the scheduler of another crate defines for its tasks.
+/// The invariant checks that a custom scheduler defines for its tasks.
 #[derive(Clone, Copy, Debug)]
-pub struct OwnPromises {
+pub struct CustomChecks {
     /// See [`Simulated::check_running`].
     pub running: fn(&[&TaskId]) -> Result<(), String>,
     /// See [`Simulated::check_started`].
@@ -73,7 +74,7 @@ pub struct OwnPromises {
 
 /// A scheduler's process, with any logic.
 pub trait Framework: fmt::Debug {
-    /// Its driver.
+    /// The scheduler's driver.
     fn driver(&self) -> &SchedulerDriver;
 
     /// The scheduler's logic, to be downcast to its type.
@@ -167,20 +168,20 @@ impl Start<'_> {
     reason = "a scenario has a handful of them"
 )]
 pub enum LogicSpec {
-    /// A logic of this project.
-    Known(Known),
-    /// A logic of another crate.
+    /// A built-in logic.
+    BuiltIn(BuiltIn),
+    /// A custom logic from another crate.
     Own(OwnLogic),
 }
 
 /// Everything that a scheduler is started with.
 #[derive(Clone, Debug)]
 pub struct FrameworkSpec {
-    /// The configuration of its driver.
+    /// The configuration of the scheduler's driver.
     pub config: scheduler::Config,
     /// The `FrameworkInfo` with which the scheduler subscribes.
     pub info: FrameworkInfo,
-    /// Its logic.
+    /// The scheduler's logic.
     pub logic: LogicSpec,
     /// The masters' addresses.
     pub masters: Vec<String>,
@@ -206,7 +207,7 @@ impl FrameworkSpec {
             writes,
         };
         match &self.logic {
-            LogicSpec::Known(known) => known.start(start),
+            LogicSpec::BuiltIn(known) => known.start(start),
             LogicSpec::Own(own) => own.start(start),
         }
     }

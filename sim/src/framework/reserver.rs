@@ -25,7 +25,7 @@ use tepui_core::wire::{self, DecodeError};
 /// first.
 const REMEMBERED_MAX: usize = 4_096;
 
-/// The operations to perform.
+/// The configuration of a [`Reserver`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
@@ -96,7 +96,7 @@ fn operation_id(number: u64) -> OperationId {
     id.expect("a word and a number make an id")
 }
 
-/// The logic.
+/// A scheduler that performs random operations on reservations and volumes.
 #[derive(Clone, Debug)]
 pub struct Reserver {
     config: Config,
@@ -426,7 +426,7 @@ impl Logic for Reserver {
 
     const INVARIANTS: &'static [Invariant<Self>] = &[Invariant {
         id: "reserver.outcomes-are-final",
-        why: "what was said to be done, or never to be, is not said to be otherwise later",
+        why: "once an operation is reported as finished or as failed, that outcome never changes",
         cost: Cost::Constant,
         holds: |reserver| match &reserver.contradiction {
             Some(what) => Err(what.clone()),

@@ -1,6 +1,6 @@
 //! Lets scenarios start schedulers of other crates by name.
 
-use super::{Framework, OwnPromises, Simulated, Start};
+use super::{CustomChecks, Framework, Simulated, Start};
 use crate::replicated::{ReplicatedLogic, Users};
 use crate::scenario::{self, Apps, BadSetting, Jobs, Scenario, Settings, nearest};
 use serde::Serialize;
@@ -25,8 +25,8 @@ pub type CopyReader = fn(&Scenario) -> Result<crate::run::InitialState, String>;
 pub struct OwnLogic {
     name: String,
     build: Build,
-    /// The checks that the logic defines for its tasks.
-    pub promises: OwnPromises,
+    /// The invariant checks that the logic defines for its tasks.
+    pub promises: CustomChecks,
 }
 
 impl OwnLogic {
@@ -37,7 +37,7 @@ impl OwnLogic {
         OwnLogic {
             name: name.to_owned(),
             build: Arc::new(move |start| start.with(new())),
-            promises: OwnPromises {
+            promises: CustomChecks {
                 running: L::check_running,
                 started: L::check_started,
             },
@@ -149,7 +149,7 @@ impl Schedulers {
 
     /// The shell command that runs scenarios with these schedulers.
     pub(crate) fn command(&self) -> &'static str {
-        // The schedulers of another crate need the program that adds them.
+        // Custom schedulers can only be run by the program that registers them.
         let is_empty = self.known.is_empty() && self.replicated.is_empty();
         let usual = if is_empty {
             "tepui sim run"

@@ -8,7 +8,7 @@ use std::fmt;
 pub(crate) trait Visitor {
     /// A number, a character or a boolean. Numbers of 128 bits are two words.
     fn word(&mut self, _: u64) {}
-    /// A text or bytes.
+    /// A string or bytes.
     fn bytes(&mut self, _: &[u8]) {}
     /// Returns whether the content of the `Option` is visited.
     fn option(&mut self, is_some: bool) -> bool;

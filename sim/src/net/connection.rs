@@ -7,8 +7,8 @@ use crate::time::SimTime;
 use std::collections::{BTreeSet, VecDeque};
 use tepui_core::ids::Peer;
 
-/// Identifies a connection. A slot is used again after its connection was closed; the generation
-/// shows which of its connections is meant.
+/// Identifies a connection. A slot is reused after its connection was closed, and the generation
+/// distinguishes the connections that used the slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ConnectionKey {
     slot: u32,

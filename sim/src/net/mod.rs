@@ -70,7 +70,7 @@ struct Slowness {
 /// The network between hosts.
 #[derive(Debug)]
 pub struct Network {
-    /// Its settings.
+    /// The network's settings.
     pub config: NetworkConfig,
     /// Which nodes cannot reach which.
     pub partitions: Partitions,
@@ -98,7 +98,7 @@ impl Network {
         }
     }
 
-    /// Makes room for one more node.
+    /// Adds the state for one more node.
     pub fn add_node(&mut self) {
         self.partitions.add_node();
         self.slow.push(Slowness::default());
@@ -120,7 +120,7 @@ impl Network {
         }
     }
 
-    /// Ends all partitions, and gives all nodes their normal latency again.
+    /// Heals all partitions, and restores the normal latency of all nodes.
     pub fn heal_all(&mut self) {
         self.partitions.heal_all();
         self.slow.fill(Slowness::default());

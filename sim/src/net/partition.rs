@@ -5,7 +5,7 @@
 use crate::node::NodeIndex;
 use crate::observe::Tracer;
 
-/// The most cuts at the same time. A partition in both directions needs two cuts.
+/// The maximum number of simultaneous cuts. A partition in both directions needs two cuts.
 pub const CUTS_MAX: u32 = 128;
 
 /// Identifies a cut, so that it can be healed later.
@@ -24,7 +24,7 @@ pub struct Partitions {
 }
 
 impl Partitions {
-    /// Makes room for one more node.
+    /// Adds the state for one more node.
     pub fn add_node(&mut self) {
         self.unheard.push(0);
         self.deaf.push(0);
@@ -50,7 +50,7 @@ impl Partitions {
         Some(Cut(bit))
     }
 
-    /// Ends a cut.
+    /// Heals one cut.
     pub fn heal(&mut self, cut: Cut) {
         let mask = 1 << cut.0;
         assert!(self.used & mask != 0, "a cut is healed once");
@@ -61,7 +61,7 @@ impl Partitions {
         }
     }
 
-    /// Ends all cuts.
+    /// Heals all cuts.
     pub fn heal_all(&mut self) {
         (self.tracer).with(|trace| trace.story.heal_network());
         self.used = 0;

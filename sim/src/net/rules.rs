@@ -25,7 +25,7 @@ pub enum RuleAction {
 /// The senders or receivers that a rule matches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NodeFilter {
-    /// These nodes.
+    /// Only these nodes.
     Of(Vec<NodeIndex>),
     /// All nodes from this one on. Used for executors, to include those that start later.
     From(NodeIndex),
@@ -155,21 +155,21 @@ impl Rules {
     /// Holds a message back until its rule ends.
     pub fn hold(&mut self, key: RuleKey, held: Held) {
         let found = self.rules.iter_mut().find(|(known, _, _)| *known == key);
-        let (_, _, list) = found.expect("a rule that judged is there");
+        let (_, _, list) = found.expect("the rule that matched exists");
         list.push(held);
     }
 
-    /// Ends a rule, and returns the messages that it held back.
+    /// Removes a rule, and returns the messages that it held back.
     pub fn remove(&mut self, key: RuleKey) -> Vec<Held> {
         self.take(|known, _| known == key)
     }
 
-    /// Ends all rules of a name, and returns the messages that they held back.
+    /// Removes all rules with this name, and returns the messages that they held back.
     pub fn release(&mut self, name: &str) -> Vec<Held> {
         self.take(|_, rule| rule.name.as_deref() == Some(name))
     }
 
-    /// Ends all rules, and returns the messages that they held back.
+    /// Removes all rules, and returns the messages that they held back.
     pub fn clear(&mut self) -> Vec<Held> {
         self.take(|_, _| true)
     }

@@ -31,7 +31,10 @@ impl Observer {
                 if written.update_id == status.update_id)
         });
         if is_early {
-            let found = format!("{} of {} is told early", status.state, status.task_id);
+            let found = format!(
+                "{} of {} is sent before it is durable",
+                status.state, status.task_id
+            );
             self.violate(at, node, "agents.vouched-is-durable", found);
         }
     }
@@ -50,7 +53,10 @@ impl Observer {
                 if written.uuid == report.uuid)
         });
         if is_early {
-            let found = format!("how operation {} went is told early", report.uuid);
+            let found = format!(
+                "the outcome of operation {} is sent before it is durable",
+                report.uuid
+            );
             self.violate(at, node, "agents.vouched-is-durable", found);
         }
         self.outcomes.on_report(report);

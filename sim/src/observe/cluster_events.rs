@@ -36,7 +36,7 @@ impl Observer {
             let result = self.quota.on_handled(leading, master.registry());
             self.judge(at, node, result);
         }
-        self.on_promises(at, node, master);
+        self.check_leader_state(at, node, master);
         let leads = self.leading.is_some_and(|(leader, _)| leader == node);
         if leads && master.leading().is_some() {
             let result = self.ends.on_registry(master.registry());
@@ -187,7 +187,7 @@ impl Observer {
     }
 
     fn on_cluster_notice(&mut self, at: SimTime, node: NodeIndex, notice: &ClusterNotice) {
-        self.on_promised(node, notice);
+        self.on_leader_notice(node, notice);
         self.count_notice(at, node, notice);
         let (probe, occurrence, loud) = match notice {
             ClusterNotice::AgentAdmitted { .. } => {
@@ -329,8 +329,9 @@ impl Observer {
                 self.tasks.on_acknowledge(&task, *update_id);
             }
             ToAgent::AcknowledgeOperation { uuid, update_id } => {
-                let outcome = (*uuid, *update_id);
-                let result = self.outcomes.on_leader((at, node), registry, outcome);
+                let result = self
+                    .outcomes
+                    .on_leader(at, node, registry, *uuid, *update_id);
                 self.judge(at, node, result);
             }
             ToAgent::Run { tasks, .. } => {
@@ -358,8 +359,8 @@ impl Observer {
         let result = self.ends.on_event(registry, message);
         self.judge(at, node, result);
         // A leader whose clock runs much too slowly continues for a while after its successor was
-        // elected. Such a leader may make offers that break promises, but no task can be launched
-        // with them. So they are not checked.
+        // elected. Its offers may violate invariants, but no task can be launched with them, so
+        // they are not checked.
         let succeeded = self.leading.is_some_and(|(leader, _)| leader != node);
         if let ToScheduler::Event(Event::Offers(offers)) = message
             && !self.operators.is_idle()

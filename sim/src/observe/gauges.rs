@@ -1,9 +1,9 @@
-//! Values that change during a run, such as the number of instances that serve.
+//! Values that change during a run, such as the number of ready instances.
 
 use super::Observer;
 use crate::time::SimTime;
 
-/// The most points that a gauge keeps.
+/// The maximum number of points that a gauge keeps.
 const POINTS_MAX: usize = 4_096;
 
 /// The changes of one value, in order. Each value holds until the next point.
@@ -41,11 +41,12 @@ impl Gauge {
 }
 
 impl Observer {
-    /// Reports the present value of a gauge, such as `serving /shop`. Only changes are stored.
+    /// Reports the current value of a gauge, such as `serving /shop`. Only changes are stored.
     pub fn gauge(&mut self, now: SimTime, name: &str, value: u64) {
         self.timeline.tracer.with(|trace| {
             let last = self.gauges.get(name).and_then(|gauge| gauge.points.last());
-            // A demand on a gauge is broken in the event in which it falls.
+            // Mark the event in which the gauge falls, because an assertion on the gauge would fail
+            // there.
             if last.is_some_and(|(_, last)| value < *last) {
                 trace.story.mark(now.0, name);
             }

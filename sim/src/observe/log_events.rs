@@ -55,7 +55,7 @@ impl Observer {
         let text = match loss {
             Loss::Rot => "a record on its disk cannot be read any more",
             Loss::Cut { .. } => "the end of its journal is cut off",
-            Loss::OldCopy { .. } => "an older copy takes the place of its disk",
+            Loss::OldCopy { .. } => "its disk is replaced by an older copy",
         };
         self.note(at, node, text);
     }
@@ -222,7 +222,7 @@ impl Observer {
             _ => "log.demoted-otherwise",
         });
         if self.timeline.enabled() {
-            self.note(at, node, &format!("leads no more ({ballot}): {why}"));
+            self.note(at, node, &format!("stops leading ({ballot}): {why}"));
         }
         self.occur(Occurrence::LeaderDemoted { node });
     }
@@ -268,7 +268,7 @@ impl Observer {
             && why.starts_with("damage")
             && !self.rotten.contains(&node)
         {
-            let found = format!("refuses its own journal, which nothing has touched: {why}");
+            let found = format!("rejects its own journal, although it is undamaged: {why}");
             self.violate(at, node, "log.recovers-what-it-wrote", found);
         }
         let loud = !matches!(
@@ -277,7 +277,8 @@ impl Observer {
         );
         self.report(at, node, loud, notice);
         if let Notice::Suspecting { .. } = notice {
-            // It is too frequent for the timeline, but every election begins with it.
+            // This notice is too frequent for the timeline, but it matters in a causal chain,
+            // because every election starts with it.
             self.timeline.tracer.with(|trace| trace.story.stress());
         }
     }

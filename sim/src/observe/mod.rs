@@ -22,7 +22,7 @@ use crate::checker::{
     OperatorChecker, OutcomeChecker, QuotaChecker, ReceiptChecker, RegistryChecker, TaskChecker,
     TermChecker, Violation, VolumeChecker,
 };
-use crate::framework::OwnPromises;
+use crate::framework::CustomChecks;
 use crate::node::{NodeIndex, Role};
 use crate::time::SimTime;
 use std::collections::{BTreeMap, BTreeSet};
@@ -63,7 +63,7 @@ pub enum Occurrence {
         /// The master.
         node: NodeIndex,
     },
-    /// A node ended itself.
+    /// A node halted because of an error.
     Halted {
         /// The node.
         node: NodeIndex,
@@ -135,17 +135,17 @@ pub struct Tallies {
     pub leader_changes: u64,
     /// Appends acknowledged to clients of a `log` cluster.
     pub appends: u64,
-    /// Processes that ended themselves.
+    /// Processes that halted because of an error.
     pub halts: u64,
     /// Agents admitted.
     pub agents_admitted: u64,
     /// Agents marked unreachable.
     pub agents_unreachable: u64,
-    /// Agents removed for good.
+    /// Agents that were removed permanently.
     pub agents_removed: u64,
     /// Registrations that a leader accepted from a copy of another agent's disk.
     pub clones_accepted: u64,
-    /// Frameworks removed for good.
+    /// Frameworks that were removed permanently.
     pub frameworks_removed: u64,
     /// Offers made.
     pub offers: u64,
@@ -179,19 +179,19 @@ pub struct Observer {
     pub timeline: Timeline,
     /// The run's counts.
     pub tallies: Tallies,
-    /// The events behind those counts that the scenario bounds.
+    /// The events that contributed to the counts for which the scenario sets bounds.
     pub witnesses: Witnesses,
     /// Values that change during the run, by name.
     pub gauges: BTreeMap<String, Gauge>,
     /// Rare code paths that were taken, and how often.
     pub probes: BTreeMap<&'static str, u64>,
-    /// Checks the promises of the log.
+    /// Checks the invariants of the log.
     pub log: LogChecker,
-    /// Checks the promises of the registry.
+    /// Checks the invariants of the registry.
     pub registry: RegistryChecker,
-    /// Checks the promises about tasks.
+    /// Checks the invariants about tasks.
     pub tasks: TaskChecker,
-    /// Checks the promises about the requests of operators.
+    /// Checks the invariants about operator requests.
     pub operators: OperatorChecker,
     access: AccessChecker,
     /// Checks the terms of replicated schedulers.
@@ -208,8 +208,8 @@ pub struct Observer {
     /// Checks what leaders report about agents and frameworks.
     pub membership: MembershipChecker,
     promises: promises::Promises,
-    /// The checks that schedulers of other crates define for their tasks.
-    pub own_promises: BTreeMap<NodeIndex, OwnPromises>,
+    /// The invariant checks that custom schedulers define for their tasks.
+    pub custom_checks: BTreeMap<NodeIndex, CustomChecks>,
     answers: Vec<OperatorAnswer>,
     changes: Vec<(u64, ChangeState)>,
     /// The masters after the latest change that any replica has learned; empty before the first.
@@ -235,17 +235,18 @@ pub struct Observer {
     acting: Vec<(NodeIndex, Ballot)>,
     /// Whether the scenario forbids that two masters act as the leader at the same time.
     pub one_acting_leader: bool,
-    /// Whether the run began with a cluster that existed already. The checkers compare each event
-    /// with all earlier ones, so they cannot judge it. The invariants of each node still hold.
+    /// Whether the run started from an existing cluster. The cluster-wide checkers need the full
+    /// history of events, so they do not apply then. The invariants of each node are still checked.
     pub lacks_history: bool,
-    /// Masters whose journal the simulator has damaged, and no checkpoint has replaced since.
+    /// Masters whose journal the simulator has damaged, until a checkpoint replaces the damaged
+    /// records.
     rotten: BTreeSet<NodeIndex>,
 }
 
 /// The answer to an operator's request.
 pub type OperatorAnswer = (RequestId, Result<Answer, Refusal>);
 
-/// The most violations that are kept. More of them would not help to find the cause.
+/// The maximum number of violations that are kept. More would not help to find the cause.
 const VIOLATIONS_MAX: usize = 16;
 
 impl Observer {
@@ -273,7 +274,7 @@ impl Observer {
             offers: OfferChecker::default(),
             membership: MembershipChecker::default(),
             promises: promises::Promises::default(),
-            own_promises: BTreeMap::new(),
+            custom_checks: BTreeMap::new(),
             answers: Vec::new(),
             changes: Vec::new(),
             members: Vec::new(),
@@ -307,7 +308,8 @@ impl Observer {
         }
     }
 
-    /// Renames a node. This happens when an executor gets the slot of one that has ended.
+    /// Renames a node. This happens when an executor reuses the slot of an executor that has
+    /// exited.
     pub fn rename(&mut self, node: NodeIndex, name: &str) {
         name.clone_into(&mut self.names[node.slot()].0);
         self.trace_node(node);
@@ -365,7 +367,7 @@ impl Observer {
         }
     }
 
-    /// Called when a process has ended itself because of an error.
+    /// Called when a process has halted because of an error.
     pub fn on_halted(&mut self, at: SimTime, node: NodeIndex, why: &str) {
         self.tallies.halts += 1;
         self.witness("halts", at, node, || format!("ended itself: {why}"));
@@ -405,8 +407,7 @@ impl Observer {
         std::mem::take(&mut self.changes)
     }
 
-    /// Called when a promise was broken. Adds the violation to the timeline and to the result of
-    /// the run.
+    /// Records the violation of an invariant in the timeline and in the result of the run.
     pub fn violate(
         &mut self,
         at: SimTime,

@@ -1,9 +1,9 @@
-//! Checks each message from leaders to schedulers, and each report to operators, against what
-//! leaders promise.
+//! Checks each message from a leader to a scheduler, and each report to an operator, against the
+//! leader's invariants.
 
 use super::{Observer, Occurrence};
 use crate::checker::Broken;
-use crate::framework::OwnPromises;
+use crate::framework::CustomChecks;
 use crate::node::NodeIndex;
 use crate::time::SimTime;
 use std::collections::BTreeMap;
@@ -18,17 +18,17 @@ use tepui_core::time::Time;
 /// A call that changes the roles in which a framework receives offers. It takes effect only when
 /// the leader has accepted it.
 #[derive(Debug)]
-struct Asked {
+struct RoleChange {
     peer: Peer,
     id: CallId,
     framework: Option<FrameworkId>,
     call: Call,
 }
 
-/// What the checks of promises store between messages.
+/// The state that these checks keep between messages.
 #[derive(Debug, Default)]
 pub(super) struct Promises {
-    asked: Option<Asked>,
+    asked: Option<RoleChange>,
     /// Agents that were reported as drained while the current input was handled. They are checked
     /// after that.
     drained: Vec<AgentId>,
@@ -47,7 +47,7 @@ impl Observer {
             message.call,
             Call::Subscribe { .. } | Call::Suppress { .. } | Call::Revive { .. }
         );
-        self.promises.asked = is_wish.then(|| Asked {
+        self.promises.asked = is_wish.then(|| RoleChange {
             peer,
             id: message.id,
             framework: message.framework_id.clone(),
@@ -61,7 +61,8 @@ impl Observer {
         &mut self,
         at: SimTime,
         node: NodeIndex,
-        (now, registry): (Time, &Registry),
+        now: Time,
+        registry: &Registry,
         peer: Peer,
         message: &ToScheduler,
     ) {
@@ -99,7 +100,7 @@ impl Observer {
     }
 
     /// Called after a master has handled an input, and the observer has seen all its effects.
-    pub(super) fn on_promises(&mut self, at: SimTime, node: NodeIndex, master: &MasterNode) {
+    pub(super) fn check_leader_state(&mut self, at: SimTime, node: NodeIndex, master: &MasterNode) {
         let Some(leading) = master.leading() else {
             return;
         };
@@ -112,7 +113,7 @@ impl Observer {
     }
 
     /// Called when a leader emits a notice about an agent or a framework.
-    pub(super) fn on_promised(&mut self, node: NodeIndex, notice: &Notice) {
+    pub(super) fn on_leader_notice(&mut self, node: NodeIndex, notice: &Notice) {
         match notice {
             Notice::FrameworkRemoved { framework_id, .. } => {
                 self.membership.on_framework_removed(framework_id);
@@ -138,7 +139,8 @@ impl Observer {
     pub fn on_process_start(
         &mut self,
         at: SimTime,
-        (node, host): (NodeIndex, NodeIndex),
+        node: NodeIndex,
+        host: NodeIndex,
         framework: &FrameworkId,
         task: &TaskId,
     ) {
@@ -146,7 +148,7 @@ impl Observer {
         self.witness_start(at, node, framework, task);
         let result = self.tasks.on_start(host, framework, task);
         self.judge(at, node, result);
-        self.check_own_promises(at, framework, task);
+        self.run_custom_checks(at, framework, task);
         self.count_process(node, true);
         self.occur(Occurrence::Cluster {
             name: "process-started",
@@ -162,10 +164,10 @@ impl Observer {
     }
 
     /// Runs the checks that a scheduler of another crate defines for its tasks.
-    fn check_own_promises(&mut self, at: SimTime, framework: &FrameworkId, started: &TaskId) {
+    fn run_custom_checks(&mut self, at: SimTime, framework: &FrameworkId, started: &TaskId) {
         let owner =
-            |(node, _): &(&NodeIndex, &OwnPromises)| self.frameworks.get(node) == Some(framework);
-        let Some((node, promises)) = self.own_promises.iter().find(owner) else {
+            |(node, _): &(&NodeIndex, &CustomChecks)| self.frameworks.get(node) == Some(framework);
+        let Some((node, promises)) = self.custom_checks.iter().find(owner) else {
             return;
         };
         let running: Vec<&TaskId> = self.tasks.running_of(framework).collect();
@@ -218,7 +220,7 @@ impl Promises {
         }
         let count = self.processes.get(host).copied().unwrap_or(0);
         Broken::unless(count == 0, "agents.drained-are-empty", || {
-            format!("{agent} is called drained, and {count} processes run there")
+            format!("{agent} is reported as drained, but {count} processes run there")
         })
     }
 }

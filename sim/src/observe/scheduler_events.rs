@@ -8,7 +8,7 @@ use tepui_core::ids::{FrameworkId, TaskId};
 use tepui_core::message::scheduler::{Call, Event, ToMaster, ToScheduler};
 use tepui_core::model::{OfferOperation, Reason, TaskInfo, TaskState, TaskStatus};
 
-/// Launches are lines in the timeline only if fewer tasks than this run.
+/// The timeline shows launches only while fewer tasks than this are running.
 const FEW_TASKS: usize = 20;
 
 impl Observer {
@@ -92,7 +92,7 @@ impl Observer {
                 | TaskState::Error
         );
         // Users who test their own scheduler need to see why it acts.
-        let rare = rare || state.is_over() && self.own_promises.contains_key(&node);
+        let rare = rare || state.is_over() && self.custom_checks.contains_key(&node);
         if self.timeline.enabled() && !self.timeline.chatty() {
             let who = &self.names[node.slot()].0;
             let shown = rare.then_some(state);
@@ -102,13 +102,13 @@ impl Observer {
             }
         }
         if self.timeline.enabled() && (rare || self.timeline.chatty()) {
-            // The answer to a reconciliation can repeat the end of a task. The line must say so, or
-            // it would look like a second end.
+            // A reconciliation response can repeat the terminal state of a task. The line must say
+            // so, or it would look as if the task had terminated twice.
             let why = match status.reason {
-                Some(Reason::Reconciliation) => ", in answer to its question",
+                Some(Reason::Reconciliation) => ", in response to reconciliation",
                 _ => "",
             };
-            // A tracer has this already, as the input.
+            // Bypass the tracer, which already has this text as the event's input.
             let text = format!("is told that {task} is {state}{why}");
             self.timeline.keep(at, self.name(node).to_owned(), text);
         }

@@ -9,10 +9,10 @@ use tepui_core::model::TaskState;
 use tepui_core::words::counted;
 use tepui_explain::Filter;
 
-/// The most lines that are kept. Later lines are only counted.
+/// The maximum number of lines that are kept. Later lines are only counted.
 const LINES_MAX: usize = 20_000;
 
-/// One line.
+/// One line of the timeline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
     /// When it happened.
@@ -95,16 +95,18 @@ impl Timeline {
         }
     }
 
-    /// Stores the state of a task that gets a line, or forgets it. Returns whether it is repeated.
+    /// Records the task state that a line shows, or clears it. Returns whether it repeats the
+    /// previous state.
     pub(super) fn is_repeated(&mut self, who: &str, task: &TaskId, of: Option<TaskState>) -> bool {
         let key = (who.to_owned(), task.clone());
-        match of.filter(|_| self.lines.len() < LINES_MAX && self.told.len() < LINES_MAX) {
-            Some(state) => self.told.insert(key, state) == of,
-            None => self.told.remove(&key).is_some() && of.is_some(),
+        let is_full = self.lines.len() >= LINES_MAX || self.told.len() >= LINES_MAX;
+        match of {
+            Some(state) if !is_full => self.told.insert(key, state) == of,
+            _ => self.told.remove(&key).is_some() && of.is_some(),
         }
     }
 
-    /// Counts a repeated answer to a reconciliation. All of a scheduler share one line.
+    /// Counts a repeated reconciliation response. All such responses to one scheduler share a line.
     pub(super) fn fold(&mut self, at: SimTime, who: &str, task: &TaskId) {
         if !self.filter.keeps(at.0, who, task.as_str()) || self.lines.len() == LINES_MAX {
             return;

@@ -1,4 +1,4 @@
-//! The handle by which the parts of the simulator report to the recorder of a story.
+//! The handle through which the simulator reports events to the recorder that explains a run.
 
 use super::Observer;
 use crate::net::RuleKey;
@@ -12,11 +12,13 @@ use tepui_core::ids::{Peer, TaskId};
 use tepui_core::time::Time;
 use tepui_explain::{Recorder, State, Weight};
 
-/// Does nothing unless a run is explained. The caller keeps a clone, so a panic loses nothing.
+/// A handle to the trace, which does nothing unless the run is being explained. The caller keeps a
+/// clone, so the trace survives a panic.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tracer(Option<Rc<RefCell<Trace>>>);
 
-/// The recorder, and what is needed to find the parents of events. Events are serial numbers.
+/// The recorder, and the state needed to find the parent of each event. Events are identified by
+/// serial numbers.
 #[derive(Debug, Default)]
 pub(crate) struct Trace {
     pub story: Recorder,
@@ -24,14 +26,16 @@ pub(crate) struct Trace {
     pub peers: BTreeMap<(NodeIndex, Peer), NodeIndex>,
     /// The next deadline of each node, and the event that set it, if that is certain.
     pub timers: BTreeMap<NodeIndex, (Option<Time>, Option<usize>)>,
-    /// The event that made each rule for single messages.
+    /// The event that created each message rule.
     pub rules: BTreeMap<RuleKey, usize>,
-    /// When each task was launched that has not started yet.
+    /// The launch time of each task that has not started yet.
     pub launches: BTreeMap<TaskId, SimTime>,
-    /// A node and its invariant that will be found broken, and the count of events from which on
-    /// it is checked after each input. The normal checks are rarer, and find it too late.
+    /// The node and the invariant that an earlier run found violated, and the event count from
+    /// which it is checked after every input. The normal checks are less frequent, and would detect
+    /// it too late.
     pub suspect: Option<(String, String, u64)>,
-    /// The event since which it is broken, with its time and what was found then.
+    /// The event that first violated the suspect invariant, with its time and the violation's
+    /// message.
     pub broken_in: Option<(usize, SimTime, String)>,
     /// The random faults as steps: their times, actions and durations.
     pub spelled: Vec<(SimTime, String, Option<Duration>)>,
@@ -44,7 +48,7 @@ impl Observer {
         tracer.with(|trace| trace.story.set(state, node.slot(), holds));
     }
 
-    /// Reports that a node has a new process, whose first timer follows from the current event.
+    /// Reports that a node has a new process, whose first timer is caused by the current event.
     pub(super) fn trace_node(&self, node: NodeIndex) {
         let (name, role) = &self.names[node.slot()];
         self.timeline.tracer.with(|trace| {
@@ -53,7 +57,8 @@ impl Observer {
         });
     }
 
-    /// Adds a line to the timeline if it is `loud` or all lines are kept. A tracer gets all.
+    /// Adds a line to the timeline if it is `loud` or all lines are kept. A tracer receives every
+    /// line.
     pub(super) fn report(
         &mut self,
         at: SimTime,

@@ -1,5 +1,5 @@
-//! Collects the events behind counts that a scenario bounds. They show, for example, which task was
-//! restarted, and when.
+//! Collects the events that contribute to the counts for which a scenario sets bounds. They show,
+//! for example, which task was restarted, and when.
 
 use super::Observer;
 use crate::node::NodeIndex;
@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tepui_core::ids::{FrameworkId, TaskId};
 use tepui_core::model::TaskState;
 
-/// The most events that are kept for each count.
+/// The maximum number of events that are kept for each count.
 const KEPT_MAX: usize = 10_000;
 
 /// One event that was counted.
@@ -26,7 +26,7 @@ fn seconds<S: Serializer>(at: &SimTime, serializer: S) -> Result<S::Ok, S::Error
     serializer.serialize_f64(at.as_secs_f64())
 }
 
-/// The events behind counts.
+/// The events that contributed to each count.
 #[derive(Debug, Default)]
 pub struct Witnesses {
     /// The counts that a scenario bounds. Only their events are kept.
@@ -40,7 +40,7 @@ pub struct Witnesses {
 type LastRun = (TaskId, Option<(SimTime, TaskState)>);
 
 impl Witnesses {
-    /// Keeps the events behind the counts with these names.
+    /// Selects the counts whose events are kept.
     pub fn want(&mut self, names: impl Iterator<Item = String>) {
         self.wanted.extend(names);
     }

@@ -26,7 +26,7 @@ pub struct Process {
     pub hostname: String,
     /// The value of [`Context::now`] when it started.
     pub started: Duration,
-    /// How much later than `started` its program begins.
+    /// The delay between `started` and the start of the program.
     #[doc(hidden)]
     pub delay: Duration,
     /// The node of its agent.
@@ -37,7 +37,7 @@ pub struct Process {
     pub(crate) serial: u64,
 }
 
-/// What users have requested. The world executes it after they return.
+/// An action that the simulated users request. The world executes it after their callback returns.
 #[derive(Debug)]
 pub(crate) enum Action {
     Request {
@@ -89,19 +89,19 @@ impl<'a, L: Replicated> Context<'a, L> {
         self.world.now.since(SimTime::ZERO)
     }
 
-    /// How many faults have begun.
+    /// How many faults have started.
     #[must_use]
     pub fn faults(&self) -> u64 {
         self.world.counts.faults
     }
 
-    /// What a correct wall clock shows. Runs start at 2026-01-01T00:00:00Z.
+    /// The time on a correct wall clock. Runs start at 2026-01-01T00:00:00Z.
     #[must_use]
     pub fn wall(&self) -> Wall {
         self.world.wall()
     }
 
-    /// What the wall clock of [`Self::leader`] shows.
+    /// The time on the wall clock of [`Self::leader`].
     #[must_use]
     pub fn leader_wall(&self) -> Option<Wall> {
         let (node, _) = self.group.leader(self.world)?;
@@ -129,10 +129,8 @@ impl<'a, L: Replicated> Context<'a, L> {
         let usable = |index: NodeIndex| match &world.node(index).machine {
             Some(SimNode::Agent(agent)) if agent.registered_with() == Some(ballot) => {
                 let name = world.node(index).name.as_str();
-                agent
-                    .agent_id()
-                    .filter(|_| is_reached(&index))
-                    .zip(Some(name))
+                let id = agent.agent_id()?;
+                is_reached(&index).then_some((id, name))
             }
             _ => None,
         };
@@ -234,8 +232,8 @@ impl<'a, L: Replicated> Context<'a, L> {
         })
     }
 
-    /// Sends a request to a random one of the instances that assume that they lead, which includes
-    /// replaced leaders that have not noticed it. Returns the id of its answer.
+    /// Sends a request to a random instance among those that act as the leader, including deposed
+    /// leaders that have not noticed yet. Returns the id that identifies the response.
     pub fn request(&mut self, request: L::Request) -> u64 {
         self.submit(None, request)
     }
@@ -270,7 +268,7 @@ impl<'a, L: Replicated> Context<'a, L> {
         self.actions.push(action);
     }
 
-    /// Fails the run. `invariant` names the promise, such as `jobs.no-run-is-doubled`.
+    /// Fails the run with a violation of `invariant`, such as `jobs.no-run-is-doubled`.
     pub fn violate(&mut self, invariant: &'static str, found: String) {
         self.actions.push(Action::Violate(invariant, found));
     }

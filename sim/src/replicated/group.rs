@@ -11,7 +11,7 @@ use tepui_core::ids::{FrameworkId, TaskId};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
 
-/// Something that the users are informed of later.
+/// A pending notification for the simulated users.
 #[derive(Debug)]
 pub(crate) enum Due {
     Wake(u64),
@@ -25,14 +25,14 @@ pub struct Group {
     nodes: Vec<NodeIndex>,
     /// `None` while the users are being informed, because they borrow the world then.
     users: Option<Box<dyn AnyUsers>>,
-    /// The latest term that an instance has begun, and that instance.
+    /// The latest term in which an instance was elected, and that instance.
     latest: Option<(u64, NodeIndex)>,
     frameworks: BTreeSet<FrameworkId>,
     processes: BTreeMap<TaskId, Process>,
     next_request: u64,
     /// Unanswered requests: the instance, and the request until the instance receives it.
     open: BTreeMap<u64, (NodeIndex, Option<Erased>)>,
-    /// By time, then in the order of planning.
+    /// Pending notifications, ordered by time and then by insertion.
     due: BTreeMap<(SimTime, u64), Due>,
     planned: u64,
     is_healed: bool,

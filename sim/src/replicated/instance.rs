@@ -22,9 +22,9 @@ pub(crate) type InstanceEffect = Effect<Erased, Erased>;
 pub struct InstanceSpec {
     /// The index of its scheduler in [`World::groups`](crate::world::World::groups).
     pub group: usize,
-    /// Its settings.
+    /// The instance's settings.
     pub config: Config,
-    /// The `FrameworkInfo` with which it subscribes.
+    /// The `FrameworkInfo` with which the instance subscribes.
     pub info: FrameworkInfo,
     /// The masters' addresses.
     pub masters: Vec<String>,
@@ -32,28 +32,28 @@ pub struct InstanceSpec {
 
 /// A [`ReplicatedNode`] with any logic. The methods are those of the node.
 pub trait Instance: fmt::Debug {
-    /// Its driver.
+    /// The instance's driver.
     fn driver(&self) -> &SchedulerDriver;
 
-    /// Its logic while it leads, to be downcast to its type.
+    /// The logic, for downcasting to its type. `None` unless the instance leads.
     fn any_logic(&self) -> Option<&dyn Any>;
 
-    /// Its term while it leads.
+    /// The current term. `None` unless the instance leads.
     fn term(&self) -> Option<u64>;
 
-    /// The address of the leader that it would forward requests to.
+    /// The address of the leader to which the instance would forward requests.
     fn leader(&self) -> Option<&str>;
 
-    /// Whether it leads, and all its writes are stored.
+    /// Whether the instance leads, and all its writes are stored.
     fn is_stored(&self) -> bool;
 
-    /// The tasks that its logic considers active.
+    /// The tasks that the logic considers active.
     fn tasks(&self) -> Vec<(TaskId, Option<AgentId>)>;
 
     /// The invariants of the instance and its logic that do not hold.
     fn violations(&self) -> Vec<Violation>;
 
-    /// The time at which it next needs a tick.
+    /// The time at which the instance next needs a tick.
     fn deadline(&self) -> Option<Time>;
 
     /// Handles one input. A request must have the logic's type of requests.
@@ -108,7 +108,9 @@ fn typed<R: 'static>(input: Input<Erased>) -> Input<R> {
         Input::FromMaster { peer, message } => Input::FromMaster { peer, message },
         Input::Request { id, request } => Input::Request {
             id,
-            request: *request.downcast().expect("users fit their logic"),
+            request: *request
+                .downcast()
+                .expect("the users' types match their logic"),
         },
         Input::Barrier { id } => Input::Barrier { id },
         Input::Abdicate => Input::Abdicate,

@@ -1,4 +1,4 @@
-//! What simulated users do to the cluster itself, as its operators.
+//! Actions that simulated users take on the cluster itself, in the role of operators.
 
 use super::{Action, Context};
 use tepui_core::ids::FrameworkId;
@@ -9,7 +9,7 @@ use tepui_core::scheduler::replicated::Replicated;
 #[doc(hidden)]
 #[derive(Clone, Debug)]
 pub enum Intervention {
-    /// Sends a request to the leading master, until it has a final answer.
+    /// Sends a request to the leading master, and retries until there is a final response.
     Ask(Request),
     /// Reports the end of an [`Evacuation`](super::Evacuation).
     MovesEnded {
@@ -18,24 +18,24 @@ pub enum Intervention {
         /// Whether all tasks have moved, so that the drain follows.
         is_complete: bool,
     },
-    /// Schedules a maintenance of the host, and begins it.
+    /// Schedules maintenance for the host, and starts it.
     BeginMaintenance(String),
     /// Ends the maintenance of the host, and starts its agent.
     EndMaintenance(String),
     /// Cuts the power of the host.
     PowerOff(String),
-    /// Starts the host's agent, also one that the masters have shut down.
+    /// Starts the host's agent, even if the masters have shut it down.
     PowerOn(String),
     /// Cuts the power of the host, and replaces its disk by an empty one.
     ReplaceDisk(String),
     /// Replaces the disk of the host `to` by a copy of another host's, and starts its agent.
     CloneHost {
-        /// The original.
+        /// The host whose disk is copied.
         of: String,
         /// The host that gets the copy.
         to: String,
     },
-    /// Whether random faults are left out from now on. Those that have begun continue.
+    /// Suspends or resumes random faults. Faults that have already started continue.
     SuspendFaults(bool),
     /// Reports that the scheduler of this framework has started from a backup.
     RestoredFromBackup(FrameworkId),

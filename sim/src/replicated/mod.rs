@@ -1,5 +1,5 @@
 //! Runs [replicated schedulers](tepui_core::scheduler::replicated) in the simulator: several
-//! instances of any logic, and simulated [`Users`] that send requests and check the promises.
+//! instances of any logic, and simulated [`Users`] that send requests and check invariants.
 //!
 //! [`Schedulers::with_replicated`](crate::framework::Schedulers::with_replicated) adds such a
 //! scheduler. A scenario then has:

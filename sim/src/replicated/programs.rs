@@ -1,5 +1,5 @@
-//! What the users of a scenario's own apps and jobs exchange with the run. This is not a part of
-//! the API for authors.
+//! The interface between the run and the simulated users of the `apps` and `jobs` workloads. It is
+//! not part of the API for scheduler authors.
 
 use super::{Action, Context, Process};
 use crate::machine::SimNode;
@@ -12,16 +12,18 @@ use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::scheduler::replicated::Replicated;
 use tepui_core::time::Now;
 
-/// What one process does, in place of its command. Moments are values of [`Context::now`].
+/// The simulated behaviour of one process, which replaces its command. Times are values of
+/// [`Context::now`].
 #[derive(Clone, Debug)]
 pub struct Program {
-    /// When it exits by itself, and its status.
+    /// When the process exits on its own, and its exit status.
     pub exit: Option<(Duration, i32)>,
-    /// When it answers. Before that, checks fail at once; afterwards they time out.
+    /// The period in which the process passes checks. Before it, checks fail immediately. After it,
+    /// they time out.
     pub healthy: Range<Duration>,
-    /// The time from SIGTERM until it exits.
+    /// The time from SIGTERM until the process exits.
     pub stops_after: Duration,
-    /// The health check and the time limit that its executor applies.
+    /// The health check and the time limit that the process's executor applies.
     pub watch: Watch,
     /// The timeout of that health check.
     pub check_timeout: Duration,
@@ -36,37 +38,37 @@ pub enum Cue<'a> {
     Signalled(&'a TaskId),
     /// A partition may have begun or ended.
     Network,
-    /// Agents were deactivated for a drain. Its tasks of apps are to move first.
+    /// Agents were deactivated for a drain. Their app tasks must be moved first.
     Evacuate(&'a Evacuation),
-    /// Until this moment, the processes that start on these hosts fail.
+    /// Processes that start on these hosts fail, until the given time.
     FailTasks(&'a [NodeIndex], Duration),
-    /// Until this moment, the processes of the app with this id do not answer.
+    /// The processes of the app with this id fail their checks, until the given time.
     FailChecks(&'a str, Duration),
 }
 
 /// The moves of one `tepui drain --start-first`.
 #[derive(Clone, Debug)]
 pub struct Evacuation {
-    /// For [`Intervention::MovesEnded`](super::Intervention::MovesEnded).
+    /// Identifies the evacuation in [`Intervention::MovesEnded`](super::Intervention::MovesEnded).
     pub id: u64,
-    /// The step, as results name it.
+    /// The name of the step in the results.
     pub name: String,
     /// The agents that the tasks leave.
     pub agents: BTreeSet<AgentId>,
     /// When the step began.
     pub since: Duration,
-    /// How long after that the moves are given up.
+    /// The time after `since` at which the moves are abandoned.
     pub timeout: Duration,
 }
 
-/// The result of one demand.
+/// The result of one assertion.
 #[derive(Clone, Debug)]
 pub struct Finding {
-    /// What was demanded, such as `serving: /shop 4`.
+    /// The assertion, such as `serving: /shop 4`.
     pub demand: String,
     /// What happened.
     pub found: String,
-    /// The first moment at which the demand was broken.
+    /// When the assertion first failed.
     pub broken_at: Option<Duration>,
 }
 
@@ -78,7 +80,7 @@ impl<'a, L: Replicated> Context<'a, L> {
         self.actions.push(Action::Program(task_id, program));
     }
 
-    /// Makes a running process refuse its checks until this moment.
+    /// Makes a running process fail its checks until the given time.
     #[doc(hidden)]
     pub fn fail_checks_until(&mut self, process: &Process, until: Duration) {
         if let Some(program) = &process.program {
@@ -100,7 +102,7 @@ impl<'a, L: Replicated> Context<'a, L> {
         self.actions.push(Action::Occur(name));
     }
 
-    /// What the clocks of [`Self::leader`] show.
+    /// The time on the clocks of [`Self::leader`].
     #[doc(hidden)]
     #[must_use]
     pub fn leader_now(&self) -> Option<Now> {
@@ -149,7 +151,7 @@ impl<'a, L: Replicated> Context<'a, L> {
         self.world.node(node).run.into()
     }
 
-    /// Whether the agent on a host has stored that a leader has refused it as a clone.
+    /// Whether the agent on a host has recorded that a leader rejected it as a clone.
     #[doc(hidden)]
     #[must_use]
     pub fn is_refused_clone(&self, host: &str) -> bool {

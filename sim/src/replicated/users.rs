@@ -20,7 +20,7 @@ pub type AnswerOf<U> = <<U as Users>::Logic as Replicated>::Answer;
 /// The outputs of the logic that `U` uses.
 pub type OutputOf<U> = <<U as Users>::Logic as Replicated>::Output;
 
-/// Sends requests to a replicated scheduler, and checks its promises against what really happens.
+/// Sends requests to a replicated scheduler, and checks its invariants against what really happens.
 /// One value lives for a whole run, and no fault affects it.
 #[expect(unused_variables, reason = "the names document the parameters")]
 pub trait Users: fmt::Debug + Sized + 'static {
@@ -35,7 +35,7 @@ pub trait Users: fmt::Debug + Sized + 'static {
     /// The configuration of the logic. Called at each start of an instance.
     fn config(&self) -> <Self::Logic as Replicated>::Config;
 
-    /// Changes the description with which the instances subscribe.
+    /// Customises the `FrameworkInfo` with which the instances subscribe.
     fn describe(&self, info: &mut FrameworkInfo) {}
 
     /// Called at the start of the run with the token 0, and then as [`Context::wake_after`]
@@ -79,35 +79,35 @@ pub trait Users: fmt::Debug + Sized + 'static {
     /// All faults are healed, and no more will follow.
     fn on_healed(&mut self, cx: &mut Context<'_, Self::Logic>) {}
 
-    /// What is still to happen, such as `2 of 5 instances run`. Called every 100 ms after the
-    /// healing while an instance leads. The run passes once this is `None`, together with the
-    /// cluster's other goals.
+    /// Describes what has not converged yet, such as `2 of 5 instances run`. Called every 100 ms
+    /// after all faults are healed, while an instance leads. The run passes once this returns
+    /// `None` and the cluster's other goals are reached.
     fn missing(&self, cx: &Context<'_, Self::Logic>) -> Option<String>;
 
-    /// For Tepui's own users: the run reports something.
+    /// Internal to Tepui: handles a notification from the run.
     #[doc(hidden)]
     fn on_cue(&mut self, cx: &mut Context<'_, Self::Logic>, cue: Cue<'_>) {}
 
-    /// For Tepui's own users: describes the app if too few of its instances serve.
+    /// Internal to Tepui: describes the app if too few of its instances are ready.
     #[doc(hidden)]
     fn shortfall(&self, cx: &Context<'_, Self::Logic>, app: &str) -> Option<String> {
         None
     }
 
-    /// For Tepui's own users: the results of their demands, at the end of the run.
+    /// Internal to Tepui: returns the results of the users' assertions, at the end of the run.
     #[doc(hidden)]
     fn findings(&self, cx: &Context<'_, Self::Logic>) -> Vec<Finding> {
         Vec::new()
     }
 
-    /// For Tepui's own users: their share of a count that scenarios can bound.
+    /// Internal to Tepui: returns the users' contribution to a count that scenarios can bound.
     #[doc(hidden)]
     fn count(&self, name: &str) -> u64 {
         0
     }
 }
 
-/// What the users are informed of. Each variant stands for a method of [`Users`].
+/// A notification for the users. Each variant corresponds to a method of [`Users`].
 pub(crate) enum Happening<'a> {
     Wake(u64),
     Answer(u64, Result<Erased, Failure>),
@@ -142,7 +142,7 @@ impl<U: Users> AnyUsers for U {
     }
 
     fn inform(&mut self, world: &World, group: usize, what: Happening<'_>) -> Vec<Action> {
-        const FITS: &str = "users fit their logic";
+        const FITS: &str = "the users' types match their logic";
         let mut context = Context::new(world, group);
         let cx = &mut context;
         match what {

@@ -8,11 +8,12 @@ use tepui_core::access::{Bytes, Change, Grant, Host, HostId, Token, TokenId};
 use tepui_core::message::operator::Request;
 use tepui_core::time::Wall;
 
-/// Random hosts and tokens have numbers from this one on, so that they differ from those of steps.
+/// The first number for random hosts and tokens. It is large, so that they do not collide with
+/// those of steps.
 const RANDOM_FIRST: u64 = 1 << 32;
 
 impl Run<'_> {
-    /// Requests what a step about a host or a token describes.
+    /// Sends the operator request for a step about a host or a token.
     pub(super) fn change_access(&mut self, step: &OperatorStep) {
         let bytes = |number: u64| Bytes::from(&number.to_le_bytes()[..]);
         let change = match *step {
@@ -52,7 +53,7 @@ impl Run<'_> {
         self.order(Want::Ask(Request::ChangeAccess(vec![change])));
     }
 
-    /// Adds a new host or token, and plans its end.
+    /// Adds a new host or token, and schedules its revocation.
     pub(super) fn random_access(&mut self, kind: &str, ends_at: SimTime) {
         let number = RANDOM_FIRST + self.operators.next_order;
         let (begin, end) = match kind {

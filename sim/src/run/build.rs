@@ -3,7 +3,7 @@
 use super::Options;
 use super::plan::{Masters, Plan};
 use crate::clock::Clock;
-use crate::framework::{Known, LogicSpec};
+use crate::framework::{BuiltIn, LogicSpec};
 use crate::machine::Spec;
 use crate::node::Role;
 use crate::observe::{Observer, Timeline};
@@ -61,17 +61,17 @@ pub(super) fn world(plan: &Plan, seed: u64, options: Options) -> World {
         let mut spec = framework.spec.clone();
         let mut promises = None;
         match &mut spec.logic {
-            LogicSpec::Known(Known::Batch(_, dice) | Known::Reserver(_, dice)) => {
+            LogicSpec::BuiltIn(BuiltIn::Batch(_, dice) | BuiltIn::Reserver(_, dice)) => {
                 *dice = Rng::from_seed(seed, &framework.name);
             }
-            LogicSpec::Known(_) => {}
+            LogicSpec::BuiltIn(_) => {}
             LogicSpec::Own(own) => promises = Some(own.promises),
         }
         let spec = Spec::Framework(Box::new(spec));
         let clock = clock(&framework.name);
         let node = world.add_node(&framework.name, Role::Framework, spec, clock);
         if let Some(promises) = promises {
-            world.observer.own_promises.insert(node, promises);
+            world.observer.custom_checks.insert(node, promises);
         }
     }
     for scheduler in &plan.replicated {
@@ -92,14 +92,14 @@ fn start_nodes(plan: &Plan, world: &mut World) {
     }
     for node in world.indices() {
         world.set_release(node, plan.scenario.cluster.release);
-        // The run starts the schedulers of an initial state later.
+        // With an initial state, the run starts the schedulers later.
         if plan.initial.is_none() || world.node(node).role != Role::Framework {
             world.start(node);
         }
     }
 }
 
-/// An agent's node has its host name. If another node has that name too, the port is added.
+/// Names each agent's node after its host. If another node has the same name, the port is appended.
 fn agent_names(plan: &Plan, world: &World) -> Vec<String> {
     let masters = world.nodes.iter().map(|node| node.name.clone());
     let schedulers = plan.scenario.workload.iter();

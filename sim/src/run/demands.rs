@@ -1,5 +1,5 @@
-//! Demands that are checked while faults last: the bounds after each fault, and those that the
-//! users of apps and jobs check.
+//! Assertions that are checked while faults are active: the recovery deadlines of
+//! `after_each_fault`, and the assertions about apps and jobs.
 
 use super::goals::Goal;
 use super::{Judged, Planned, Run};
@@ -16,11 +16,11 @@ use tepui_core::words::counted;
 #[derive(Debug, Default)]
 pub(super) struct Bounds {
     last_fault: Option<SimTime>,
-    /// At how many different times faults began.
+    /// The number of distinct times at which faults started.
     faults: u64,
-    /// By the place of a bound in the scenario: how often it held.
+    /// How often each bound held, by its index in the scenario.
     held: BTreeMap<usize, u64>,
-    /// The same for its first failure.
+    /// The time and the message of each bound's first failure, by its index in the scenario.
     broken: BTreeMap<usize, (Duration, String)>,
 }
 
@@ -35,7 +35,7 @@ impl Bounds {
 }
 
 impl Run<'_> {
-    /// Plans the checks for a fault that begins now.
+    /// Schedules the checks for a fault that starts now.
     pub(super) fn plan_bounds(&mut self) {
         let now = self.world.now;
         if self.bounds.last_fault.replace(now) == Some(now) {
@@ -49,7 +49,7 @@ impl Run<'_> {
     }
 
     pub(super) fn check_bound(&mut self, place: usize, fault: SimTime) {
-        // A later fault has begun the time again.
+        // A later fault has restarted the deadline.
         if self.bounds.last_fault != Some(fault) {
             return;
         }
@@ -66,7 +66,7 @@ impl Run<'_> {
         self.bounds.broken.entry(place).or_insert((now, found));
     }
 
-    /// What a goal or an app lacks now.
+    /// Describes what is still missing for the goal or app `name`, if anything.
     fn shortfall(&mut self, name: &str) -> Option<String> {
         let Some(name) = GOALS.iter().find(|goal| **goal == name) else {
             let mut groups = self.world.groups.iter().enumerate();
@@ -92,7 +92,7 @@ impl Run<'_> {
         }
     }
 
-    /// The results of all demands.
+    /// The results of all assertions.
     pub(super) fn demands(&self) -> Vec<Judged> {
         let groups = self.world.groups.iter().enumerate();
         let of_users = groups.flat_map(|(i, group)| group.users().findings(&self.world, i));
@@ -131,7 +131,8 @@ impl Run<'_> {
         all.map(judged).collect()
     }
 
-    /// A bound for failed runs says nothing if no run has ended.
+    /// Reports a failure if no job run has finished, because a bound on failed runs would then
+    /// prove nothing.
     fn no_run_ended(&self) -> Option<Finding> {
         let expect = &self.plan.scenario.expect;
         expect.at_most.get("job_runs_failed")?;

@@ -15,7 +15,7 @@ use tepui_core::frameworks::service::Request;
 use tepui_core::wire;
 
 impl Run<'_> {
-    /// Executes the step with this index. Returns `false` if its target selects no node at present.
+    /// Executes the step with this index. Returns `false` if its target currently selects no node.
     pub(super) fn act(&mut self, index: usize, step: &Step) -> bool {
         let lasts = step.lasts;
         match &step.action {
@@ -34,7 +34,7 @@ impl Run<'_> {
                 self.later(lasts, Undo::Resume(nodes));
                 found
             }
-            Action::Resume(target) => self.hit_each(target, "goes on (SIGCONT):", World::resume),
+            Action::Resume(target) => self.hit_each(target, "resumed (SIGCONT):", World::resume),
             Action::Reset(target) => self.hit_each(target, "all connections reset:", reset),
             Action::Partition(partition) => self.part(partition, lasts),
             Action::Heal => {
@@ -50,7 +50,9 @@ impl Run<'_> {
             Action::Hold(script) => self.add_rule(index, script, RuleAction::Hold, lasts),
             Action::Duplicate(script) => self.add_rule(index, script, RuleAction::Duplicate, lasts),
             Action::Release(name) => {
-                self.announce(&format!("what '{name}' held back is sent on"));
+                self.announce(&format!(
+                    "the messages that '{name}' held back are released"
+                ));
                 let held = self.world.net.rules.release(name);
                 self.world.send_held(held);
                 true
@@ -66,12 +68,14 @@ impl Run<'_> {
                 self.tell(target, "torn down:", &Delivery::Stop { teardown: true })
             }
             Action::Stop(target) => {
-                self.tell(target, "told to end:", &Delivery::Stop { teardown: false })
+                self.tell(target, "told to stop:", &Delivery::Stop { teardown: false })
             }
             Action::Shutdown(target) => {
                 self.tell(target, "shut down for good:", &Delivery::Shutdown)
             }
-            Action::Operator(step) => self.on_operator_step(step, self.steps[index].aimless_since),
+            Action::Operator(step) => {
+                self.on_operator_step(step, self.steps[index].no_target_since)
+            }
             Action::Apps(_) => {
                 self.world.cue(Cue::Step(index));
                 true
@@ -251,7 +255,7 @@ impl Run<'_> {
         ];
         let losses: Vec<Loss> = losses.into_iter().flatten().collect();
         if losses.is_empty() && !disk.torn && !disk.rot_values {
-            self.later(lasts, Undo::MendDisk(nodes));
+            self.later(lasts, Undo::RepairDisk(nodes));
             return found;
         }
         for node in &nodes {

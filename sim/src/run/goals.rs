@@ -18,7 +18,7 @@ pub(super) struct Goal {
     pub name: &'static str,
     pub within: Option<Duration>,
     pub reached: Option<SimTime>,
-    /// What was missing to reach the goal when it was last checked.
+    /// What was still missing when the goal was last checked.
     pub missing: String,
     pub too_late: bool,
 }
@@ -112,7 +112,7 @@ impl Run<'_> {
             .collect();
         match acting.as_slice() {
             [_] => Ok(()),
-            [] => Err("nobody leads".into()),
+            [] => Err("no master leads".into()),
             many => Err(format!("{} lead at once", self.names(many))),
         }
     }
@@ -122,8 +122,8 @@ impl Run<'_> {
     fn stands_still(&self) -> Result<(), String> {
         let stopped = |node: &NodeIndex| self.world.node(*node).halted.is_some();
         match (self.has_leader(), self.world.masters().iter().any(stopped)) {
-            (Ok(()), _) => Err("somebody leads".into()),
-            (_, false) => Err("nobody has stopped".into()),
+            (Ok(()), _) => Err("a master leads".into()),
+            (_, false) => Err("no master has halted".into()),
             _ => Ok(()),
         }
     }
@@ -143,8 +143,8 @@ impl Run<'_> {
                 .iter()
                 .filter_map(|master| self.world.master(master.id));
             if !known.any(|master| members.contains(&master)) {
-                // This master was removed, but all masters from which it could learn this have left
-                // as well.
+                // This master was removed, but cannot learn that, because all masters that could
+                // tell it have left too.
                 continue;
             }
             if replica.status() != Status::Voting {
@@ -184,7 +184,7 @@ impl Run<'_> {
     fn frameworks_subscribed(&self) -> Result<(), String> {
         let ended = self.to_renew();
         if !ended.is_empty() && self.plan.scenario.has_random_requests() {
-            return Err(format!("to begin anew: {}", self.names(&ended)));
+            return Err(format!("not restarted yet: {}", self.names(&ended)));
         }
         let missing: Vec<NodeIndex> = self
             .machines(Role::Framework)
@@ -266,8 +266,8 @@ impl Run<'_> {
             return Err(format!("agents know {running} running tasks, {runs} run"));
         }
         let is_in_order = self.plan.scenario.has_random_requests();
-        if let Some(left) = self.orphans().first().filter(|_| is_in_order) {
-            return Err(format!("nobody schedules {left}"));
+        if is_in_order && let Some(left) = self.orphans().first() {
+            return Err(format!("{left} has no scheduler"));
         }
         self.registrations_agree()
     }

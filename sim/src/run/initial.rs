@@ -1,7 +1,7 @@
-//! A run that begins with a cluster that exists already.
+//! Starts a run from the state of an existing cluster.
 //!
-//! The state is put on the disks and hosts. The master, the agents and the scheduler then start as
-//! after a restart of their processes, and recover it with their own code.
+//! The state is written to the simulated disks and hosts. The master, the agents and the scheduler
+//! then start as if their processes had restarted, and recover the state with their own code.
 
 use super::{Planned, Run};
 use crate::node::{NodeIndex, Role};
@@ -23,17 +23,19 @@ use tepui_core::scheduler::replicated::Entries;
 use tepui_core::time::Wall;
 use tepui_core::wire::{self, Format};
 
-/// How many entries one transaction stores. All of them could exceed its limit.
+/// How many entries are stored per transaction. Storing all at once could exceed the size limit of
+/// a transaction.
 const ENTRIES_AT_ONCE: usize = 256;
 
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// The schedulers start after this time even if a fault keeps agents away.
+/// How long the schedulers wait for all agents before they start anyway, for example because of a
+/// fault.
 const AGENTS_AWAITED_MAX: Duration = Duration::from_secs(60);
 
 /// A cluster at the beginning of a run.
 #[derive(Clone, Debug, Default)]
 pub struct InitialState {
-    /// What all wall clocks show.
+    /// The initial time of all wall clocks.
     pub wall: Wall,
     /// The master's settings.
     pub settings: leading::Config,
@@ -45,40 +47,40 @@ pub struct InitialState {
     pub unreachable: Vec<(Arc<AgentInfo>, Wall)>,
     /// The agents that are marked as gone, and since when.
     pub gone: Vec<(AgentId, Wall)>,
-    /// The scheduler of all tasks.
+    /// The scheduler that owns all tasks.
     pub scheduler: Option<InitialScheduler>,
 }
 
 /// An agent of an [`InitialState`].
 #[derive(Clone, Debug)]
 pub struct InitialAgent {
-    /// Its description, with its id.
+    /// The agent's description, including its id.
     pub info: AgentInfo,
-    /// Its dynamic reservations and volumes.
+    /// The agent's dynamic reservations and volumes.
     pub kept: Resources,
-    /// Its containers.
+    /// The agent's running containers.
     pub containers: Vec<InitialContainer>,
 }
 
 /// A container that runs.
 #[derive(Clone, Debug)]
 pub struct InitialContainer {
-    /// `None` for a single command.
+    /// The container's executor, or `None` if it runs a single command.
     pub executor: Option<Arc<ExecutorInfo>>,
-    /// Its tasks, at least one, each with the last result of its health check.
+    /// The container's tasks (at least one), each with the last result of its health check.
     pub tasks: Vec<(Arc<TaskInfo>, Option<bool>)>,
 }
 
 /// A replicated scheduler of an [`InitialState`].
 #[derive(Clone, Debug)]
 pub struct InitialScheduler {
-    /// The name of its entry in the scenario's workload.
+    /// The name of the scheduler's entry in the scenario's workload.
     pub name: String,
-    /// Its framework's id.
+    /// The scheduler's framework id.
     pub framework_id: FrameworkId,
-    /// Its framework.
+    /// The scheduler's `FrameworkInfo`.
     pub framework: Arc<FrameworkInfo>,
-    /// What it has stored.
+    /// The entries that the scheduler has stored in the masters' log.
     pub entries: Entries,
 }
 
@@ -188,9 +190,11 @@ impl InitialScheduler {
 }
 
 impl Initial {
+    /// Builds the initial records of the master's disk.
+    ///
     /// # Errors
     /// If the registry rejects a part of the state.
-    pub fn new(state: InitialState, master: &MasterInfo) -> Result<Initial, String> {
+    pub(super) fn new(state: InitialState, master: &MasterInfo) -> Result<Initial, String> {
         let ballot = Ballot {
             round: 1,
             proposer: master.id,
@@ -220,8 +224,16 @@ impl Initial {
             result.map_err(|why| why.to_string())?;
         }
         let stored = snapshot::encode(&registry, &Format::PRESENT);
-        let at = (Position(1), ballot);
-        let founded = log::rescue::found(master.clone(), 1, Incarnation(1), at, Wall(0), stored);
+        let through = Position(1);
+        let founded = log::rescue::found(
+            master.clone(),
+            1,
+            Incarnation(1),
+            through,
+            ballot,
+            Wall(0),
+            stored,
+        );
         let (snapshot, journal) = founded.map_err(|why| why.to_string())?;
         Ok(Initial {
             state,
@@ -252,8 +264,8 @@ impl Initial {
 }
 
 impl Run<'_> {
-    /// Starts the schedulers once all agents are back. Before that, a scheduler would take the
-    /// tasks of the others for missing, and would choose among too few offers.
+    /// Starts the schedulers once all agents have re-registered. Before that, a scheduler would
+    /// consider the tasks on the remaining agents missing, and would choose among too few offers.
     pub(super) fn start_schedulers(&mut self) {
         let is_late = self.world.now >= crate::time::SimTime::ZERO + AGENTS_AWAITED_MAX;
         if self.agents_registered().is_err() && !is_late {

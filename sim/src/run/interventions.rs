@@ -1,4 +1,4 @@
-//! Executes what simulated users order as operators of the cluster.
+//! Executes the actions that simulated users take as cluster operators.
 
 use super::Run;
 use super::operators::Want;
@@ -15,7 +15,7 @@ impl Run<'_> {
             Intervention::MovesEnded { id, is_complete } => self.on_moves_ended(id, is_complete),
             Intervention::BeginMaintenance(host) => {
                 let nodes = [self.host_named(&host)];
-                // The host goes down at once, so there is no time for which apps could move.
+                // The host goes down immediately, so apps have no time to move.
                 let window = MaintenanceWindow {
                     starts_in: Duration::ZERO,
                     lasts: Duration::ZERO,

@@ -1,9 +1,9 @@
-//! Random events in the life of processes: schedulers and executors die, frameworks end and begin
-//! anew, services shrink and grow, and clocks drift far.
+//! Random lifecycle events: schedulers and executors die, frameworks are torn down and recreated,
+//! services scale up and down, and clocks drift far.
 
 use super::operators::Want;
 use super::{Run, Undo};
-use crate::framework::{Known, LogicSpec};
+use crate::framework::{BuiltIn, LogicSpec};
 use crate::machine::Spec;
 use crate::node::{NodeIndex, Process, Role};
 use crate::scenario::{Random, Rate, Target};
@@ -21,7 +21,7 @@ const DRIFTS: [i32; 4] = [-800_000, -400_000, 500_000, 900_000];
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(15);
 
 impl Run<'_> {
-    /// Executes one random event of this kind, which changes the life of a process.
+    /// Executes one random lifecycle event of the given kind.
     pub(super) fn random_life(&mut self, kind: &str, rate: &Rate, lasts: Duration) {
         let role = match kind {
             "crash_executor" => Role::Executor,
@@ -46,7 +46,7 @@ impl Run<'_> {
             "scale" => self.random_scale(node),
             "teardown" => self.random_teardown(node, lasts),
             "drift" => self.random_drift(node, lasts),
-            other => unreachable!("nothing is known about the kind {other}"),
+            other => unreachable!("unknown kind of fault: {other}"),
         }
     }
 
@@ -86,8 +86,8 @@ impl Run<'_> {
             return;
         };
         match &mut spec.logic {
-            LogicSpec::Known(Known::Service(config)) => config.task.name.push_str("-b"),
-            LogicSpec::Known(Known::Batch(config, _)) => config.task.name.push_str("-b"),
+            LogicSpec::BuiltIn(BuiltIn::Service(config)) => config.task.name.push_str("-b"),
+            LogicSpec::BuiltIn(BuiltIn::Batch(config, _)) => config.task.name.push_str("-b"),
             // The other logics have no setting for the names of tasks.
             _ => return,
         }
@@ -123,7 +123,7 @@ impl Run<'_> {
             return None;
         };
         match &spec.logic {
-            LogicSpec::Known(Known::Service(config)) => Some(config.instances),
+            LogicSpec::BuiltIn(BuiltIn::Service(config)) => Some(config.instances),
             _ => None,
         }
     }
@@ -135,20 +135,20 @@ impl Run<'_> {
         self.world.plan_local(now, node, Delivery::Request { body });
     }
 
-    /// Ends a framework for good, by a call of its scheduler or by a request of an operator. Some
-    /// time later, the scheduler starts again as a new framework.
+    /// Tears down a framework, through a call of its scheduler or an operator request. Some time
+    /// later, the scheduler restarts as a new framework.
     fn random_teardown(&mut self, node: NodeIndex, lasts: Duration) {
         if self.tear_down_group_of(node) || self.world.node(node).process != Process::Up {
             return;
         }
         let names = self.names(&[node]);
         let framework_id = self.world.observer.frameworks.get(&node).cloned();
-        match framework_id.filter(|_| self.world.streams.faults.chance(1, 2)) {
-            Some(framework_id) => {
+        match framework_id {
+            Some(framework_id) if self.world.streams.faults.chance(1, 2) => {
                 self.announce(&format!("an operator tears down: {names}"));
                 self.order(Want::Ask(Request::Teardown { framework_id }));
             }
-            None => {
+            _ => {
                 self.announce(&format!("torn down: {names}"));
                 let now = self.world.now;
                 let stop = Delivery::Stop { teardown: true };
@@ -158,7 +158,7 @@ impl Run<'_> {
         self.later(Some(lasts), Undo::Renew(node));
     }
 
-    /// Starts a scheduler again that had ended for good. It gets a new framework id.
+    /// Restarts a scheduler whose framework was torn down. It gets a new framework id.
     pub(super) fn renew(&mut self, node: NodeIndex) {
         let state = &mut self.world.nodes[node.slot()];
         if state.role != Role::Framework || !std::mem::take(&mut state.left) {
@@ -185,15 +185,15 @@ impl Run<'_> {
         self.later(Some(lasts), Undo::Drift(node));
     }
 
-    /// Ends the drift of a clock: it runs as fast as before.
+    /// Restores the normal speed of a drifting clock.
     pub(super) fn end_drift(&mut self, node: NodeIndex) {
         if let Some(ppm) = self.drifted.remove(&node) {
             self.world.drift(node, ppm);
         }
     }
 
-    /// Called when everything is healed. Ends the drift of clocks, starts ended frameworks again,
-    /// and gives services their original size.
+    /// Called when all faults are healed. Stops clock drift, restarts torn-down frameworks, and
+    /// scales services back to their original size.
     pub(super) fn restore_lives(&mut self) {
         for node in self.drifted.clone().into_keys() {
             self.end_drift(node);
@@ -202,20 +202,20 @@ impl Run<'_> {
         let random = self.plan.scenario.random.as_ref();
         let scales = random.is_some_and(|random| random.scale.is_some());
         for node in self.world.indices() {
-            if let Some(instances) = self.instances_of(node).filter(|_| scales) {
+            if scales && let Some(instances) = self.instances_of(node) {
                 self.scale_to(node, instances);
             }
         }
     }
 
-    /// Starts the frameworks again that a random event has ended.
+    /// Restarts the frameworks that a random event has torn down.
     pub(super) fn renew_ended(&mut self) {
         for node in self.to_renew() {
             self.renew(node);
         }
     }
 
-    /// The frameworks that a random event has ended, and that have not started again.
+    /// The frameworks that a random event has torn down, and that have not restarted yet.
     pub(super) fn to_renew(&self) -> Vec<NodeIndex> {
         let random = self.plan.scenario.random.as_ref();
         let ends = |random: &Random| random.teardown.is_some() || random.crash_scheduler.is_some();

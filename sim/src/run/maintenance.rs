@@ -1,4 +1,4 @@
-//! Schedules the maintenance of hosts, and takes them down and up again.
+//! Schedules maintenance for hosts, takes them down, and brings them back up.
 
 use super::Run;
 use super::operators::Want;
@@ -45,7 +45,8 @@ impl Run<'_> {
         self.order(Want::Up(self.with_siblings(nodes)));
     }
 
-    /// These nodes, and then the other agents on their hosts. Maintenance is for whole hosts.
+    /// These nodes, followed by the other agents on their hosts, because maintenance applies to
+    /// whole hosts.
     fn with_siblings(&self, nodes: &[NodeIndex]) -> Vec<NodeIndex> {
         let host = |node: &NodeIndex| Some(&self.agent_info(*node)?.hostname);
         let hosts: BTreeSet<&String> = nodes.iter().filter_map(host).collect();
@@ -65,7 +66,8 @@ impl Run<'_> {
         }
     }
 
-    /// Each machine once: the masters refuse a request that repeats one.
+    /// The machines of these nodes without duplicates, because the masters reject a request that
+    /// lists a machine twice.
     pub(super) fn machines_of(&self, nodes: &[NodeIndex]) -> Vec<MachineId> {
         let mut seen = BTreeSet::new();
         let all = nodes.iter().map(|node| self.machine_of(*node));

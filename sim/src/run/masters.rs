@@ -1,5 +1,5 @@
-//! Simulates operators who add and remove masters, one change after the other. Each change is
-//! requested from the current leader until it is done or refused.
+//! Simulates operators who add and remove masters, one change at a time. Each change is retried
+//! against the current leader until it succeeds or is rejected.
 
 use super::{Planned, Run, wording};
 use crate::node::NodeIndex;
@@ -16,8 +16,8 @@ const ASK_EVERY: Duration = Duration::from_millis(100);
 /// Random changes add a master only while there are fewer masters than this.
 const GROWN_MAX: usize = 6;
 
-/// With fewer masters than this, a disk must not be lost while the masters change: no majority
-/// might be left that could let this replica vote again.
+/// With fewer masters than this, a disk must not be lost during a membership change, because no
+/// majority might remain to let the replica vote again.
 const SOUND_MIN: usize = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -139,7 +139,10 @@ impl Run<'_> {
             let mut members = self.members().into_iter();
             !members.any(|node| self.world.observer.log.lacks_disk(node.slot()))
         };
-        let Some(leader) = self.leader().filter(|_| sound) else {
+        if !sound {
+            return;
+        }
+        let Some(leader) = self.leader() else {
             return;
         };
         let id = |node| self.world.master_id(node).expect("it is a master");

@@ -1,4 +1,4 @@
-//! Begins and ends the misbehaviour of frameworks.
+//! Starts and stops the misbehaviour of frameworks.
 
 use super::faults::reset;
 use super::{Planned, Run, Undo};
@@ -11,7 +11,8 @@ use tepui_core::message::scheduler::Call;
 const FLOOD_EVERY: Duration = Duration::from_millis(10);
 
 impl Run<'_> {
-    /// Returns `false` if the target selects no framework that can misbehave.
+    /// Makes the target's frameworks misbehave. Returns `false` if the target selects no framework
+    /// that can misbehave.
     pub(super) fn misbehave(&mut self, step: &Misbehave, lasts: Option<Duration>) -> bool {
         let mut nodes = self.resolve(&step.of);
         nodes.retain(|node| matches!(self.world.node(*node).spec, Spec::Framework(_)));
@@ -49,7 +50,8 @@ impl Run<'_> {
         for node in nodes {
             if self.world.misbehaving.remove(&node).is_some() {
                 self.announce(&format!("behaves again: {}", self.names(&[node])));
-                // The logic assumes that its calls were sent. A new subscription corrects that.
+                // The logic assumes that its dropped calls were sent. Forcing a new subscription
+                // corrects its state.
                 reset(&mut self.world, node);
             }
         }

@@ -1,5 +1,5 @@
-//! One run of a scenario with one seed: builds the cluster, injects faults, heals everything and
-//! judges the result.
+//! One run of a scenario with one seed: builds the cluster, injects faults, heals them and computes
+//! the verdict.
 
 mod access;
 mod build;
@@ -55,18 +55,18 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// How long after the healing the goals are checked for the first time.
 const SETTLE: Duration = Duration::from_millis(1);
 
-/// What a run returns besides its verdict.
+/// Selects what a run records besides its verdict.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options {
-    /// A readable timeline.
+    /// Whether to keep a readable timeline.
     pub timeline: bool,
     /// Whether the timeline also has unimportant lines.
     pub chatty: bool,
-    /// All inputs and effects.
+    /// Whether to record all inputs and effects.
     pub record: bool,
 }
 
-/// The end of a fault: what to undo some time after a step.
+/// An action that ends a temporary fault.
 #[derive(Debug)]
 enum Undo {
     Heal(Vec<Cut>),
@@ -74,7 +74,7 @@ enum Undo {
     Start(Vec<NodeIndex>),
     Resume(Vec<NodeIndex>),
     EndRule(RuleKey),
-    MendDisk(Vec<NodeIndex>),
+    RepairDisk(Vec<NodeIndex>),
     Behave(Vec<NodeIndex>),
     Renew(NodeIndex),
     Drift(NodeIndex),
@@ -98,7 +98,7 @@ enum Planned {
     Relay(relay::Relay),
     /// The next check whether most agents are cut off from the leader.
     Stranded,
-    /// Slows down the next one of several nodes, by this latency.
+    /// Adds this latency to the next node of a swizzle-clog step.
     ClogOne(NodeIndex, Duration),
     /// A client of the log appends a value.
     Client(u32),
@@ -119,15 +119,16 @@ enum Planned {
     Unmake(AgentId, ResourceOperation),
     /// An operator searches for frameworks without a scheduler.
     Orphans,
-    /// The next exchange with a scheduler outside of the simulator.
+    /// The next exchange with a scheduler that runs outside the simulator.
     Pace,
     /// The next calls of a framework that floods the leader.
     Flood(NodeIndex),
-    /// The check of a bound, by its place in `after_each_fault`, for the fault at this time.
+    /// Checks the bound with this index in `after_each_fault`, for the fault that started at this
+    /// time.
     Bound(usize, SimTime),
     /// The next check whether the schedulers of an initial state can start.
     Schedulers,
-    /// Nothing: this was executed already, and its index can be used again.
+    /// A free slot: its action was already executed, so the index can be reused.
     Spent,
 }
 
@@ -143,7 +144,7 @@ pub struct Run<'a> {
     healing: bool,
     /// Whether simulated users have suspended the random faults.
     are_faults_suspended: bool,
-    /// When the last phase begins.
+    /// When the liveness phase starts.
     healed_at: SimTime,
     bounds: demands::Bounds,
     clients: workload::Clients,
@@ -296,15 +297,15 @@ impl<'a> Run<'a> {
         self.world.cue(Cue::Network);
     }
 
-    /// Heals everything: ends partitions, resumes stopped processes, and starts dead processes
-    /// again, except for nodes that must stay dead.
+    /// Heals all faults: removes partitions, resumes stopped processes, and restarts dead
+    /// processes, except for nodes that must stay dead.
     fn heal(&mut self) {
         self.healing = true;
         self.world.observer.watched = self.clients.any();
         let now = self.world.now;
         self.world
             .observer
-            .announce(now, "everything is healed; the cluster is to converge");
+            .announce(now, "all faults are healed; the cluster must now converge");
         self.heal_network();
         let lost = self.written_off();
         for node in self.world.indices() {
@@ -320,7 +321,7 @@ impl<'a> Run<'a> {
                 self.world.start(node);
             }
         }
-        self.put_in_order();
+        self.undo_operator_changes();
         self.restore_lives();
         self.behave(self.world.misbehaving.keys().copied().collect());
         self.world.cue(Cue::Network);

@@ -121,7 +121,7 @@ impl Run<'_> {
             self.later(lasts, Undo::Unclog(nodes));
             return true;
         };
-        // Slow the nodes down one by one, and end this in another order (FoundationDB's
+        // Slow the nodes down one by one, and restore them in a different order (FoundationDB's
         // swizzle-clogging).
         let now = self.world.now;
         self.world.streams.faults.shuffle(&mut nodes);
@@ -138,7 +138,7 @@ impl Run<'_> {
         true
     }
 
-    /// Ends all partitions, all rules for single messages, and all slowness of nodes.
+    /// Heals all partitions, and removes all message rules and network delays.
     pub(super) fn heal_network(&mut self) {
         self.world.net.heal_all();
         let held = self.world.net.rules.clear();
@@ -147,16 +147,16 @@ impl Run<'_> {
         self.world.resume_stalled();
     }
 
-    /// Lets a tenth of the datagrams between masters be lost for a while.
+    /// Drops a tenth of the datagrams between masters for a while.
     pub(super) fn lossy(&mut self, lasts: Duration) {
         self.announce("a tenth of all datagrams between masters is lost");
         self.world.net.config.loss = Chance::per_million(100_000);
         self.later(Some(lasts), Undo::Quiet);
     }
 
-    /// Whether a node may lose its disk without any loss for the log. Only the disks of masters
-    /// matter. A master may lose its disk if there are at least two others, which all run and vote,
-    /// and if no change of the masters forbids it.
+    /// Whether a node can lose its disk without data loss for the log. Only the disks of masters
+    /// matter. A master can lose its disk if there are at least two other masters, all of them run
+    /// and vote, and no membership change forbids it.
     pub(super) fn may_lose_disk(&self, node: NodeIndex) -> bool {
         use crate::machine::SimNode;
         if self.world.node(node).role != Role::Master {

@@ -44,8 +44,8 @@ impl Run<'_> {
         if done > 0 {
             return Some(format!("only {done} of {wanted} times before the healing"));
         }
-        if let Some(at) = state.aimless_since {
-            return Some(format!("never: from {at}s on it found nobody to act on"));
+        if let Some(at) = state.no_target_since {
+            return Some(format!("never: from {at}s on, its target selected no node"));
         }
         Some(match &step.trigger {
             Trigger::When(condition) if state.waits => format!(

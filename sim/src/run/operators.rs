@@ -18,12 +18,12 @@ use tepui_core::message::operator::{
 use tepui_core::model::{AgentInfo, Unavailability};
 
 /// How long an operator waits before it repeats a request that has no final answer.
-const PATIENCE: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a step waits for running agents that the registry does not have.
+/// How long a step waits for running agents to appear in the registry.
 const REGISTRATION_TAKES: Duration = Duration::from_secs(10);
 
-/// Something that an operator requests until there is a final answer.
+/// An operator request that is retried until there is a final response.
 #[derive(Clone, Debug)]
 pub(super) struct Order {
     pub(super) what: Want,
@@ -37,8 +37,8 @@ pub(super) struct Order {
 pub(super) enum Want {
     /// Sends this request each time.
     Ask(Request),
-    /// Updates the maintenance schedule. The request has the schedule that is right when it is
-    /// sent.
+    /// Updates the maintenance schedule. Each attempt sends the schedule that is current at that
+    /// time.
     Schedule,
     /// Ends the maintenance of machines, and starts their agents after that.
     Up(Vec<NodeIndex>),
@@ -97,8 +97,8 @@ pub(super) struct Operators {
     pub(super) next_order: u64,
     /// The maintenance schedule that operators request.
     pub(super) schedule: BTreeMap<NodeIndex, Unavailability>,
-    /// What must be undone when everything is healed: agents that get no new tasks, machines that
-    /// were taken down, and roles with quota.
+    /// What must be undone when all faults are healed: deactivated or drained agents, machines that
+    /// are down, and roles with quota.
     pub(super) aside: BTreeSet<AgentId>,
     pub(super) down: BTreeSet<NodeIndex>,
     pub(super) quotas: BTreeSet<String>,
@@ -110,16 +110,10 @@ pub(super) struct Operators {
 impl Run<'_> {
     /// Checks that all requests of operators have a final answer.
     pub(super) fn operators_are_done(&self) -> Result<(), String> {
-        // Without a healing the run ends early, perhaps before a drain has killed anything.
+        // With `heal: false`, the run could otherwise end before a drain has killed anything.
         let is_early = !self.plan.scenario.liveness.heal;
         let is_used = |node: &&NodeIndex| !self.world.node(**node).host.containers.is_empty();
-        if let Some(node) = self
-            .operators
-            .drained
-            .iter()
-            .find(is_used)
-            .filter(|_| is_early)
-        {
+        if is_early && let Some(node) = self.operators.drained.iter().find(is_used) {
             return Err(format!("{} is not drained yet", self.names(&[*node])));
         }
         match self.operators.orders.values().next() {
@@ -203,8 +197,8 @@ impl Run<'_> {
         found
     }
 
-    /// The agents of a target that the leader's registry has. Returns `None` if it has none of
-    /// them, or if the step waits for others to register.
+    /// The target's agents that are in the leader's registry. Returns `None` if there are none, or
+    /// if the step is still waiting for other agents to register.
     pub(super) fn registered_agents(
         &mut self,
         target: &Target,
@@ -253,7 +247,7 @@ impl Run<'_> {
         true
     }
 
-    /// The ids of these agents in the leader's registry. Agents that it does not have are left out.
+    /// The ids of these agents in the leader's registry. Unregistered agents are omitted.
     pub(super) fn agent_ids(&self, nodes: &[NodeIndex]) -> Vec<AgentId> {
         self.registered(nodes).into_iter().flatten().collect()
     }
@@ -335,14 +329,13 @@ impl Run<'_> {
         let subject = order.what.subject();
         let mut earlier = self.operators.orders.range(..number);
         let leadership = self.world.observer.leading;
-        // An operation would be executed twice if it was repeated. So only a new leader receives it
-        // again.
+        // Repeating an operation would execute it twice, so it is only resent to a new leader.
         let is_once = matches!(order.what, Want::Ask(Request::Operate { .. }));
         let is_awaited = is_once && order.asked.is_some() && order.of == leadership;
         let waits = is_awaited
             || order.what.comes_after()
                 && earlier.any(|(_, order)| order.what.subject() == subject);
-        if let Some(leader) = self.leader().filter(|_| !waits) {
+        if !waits && let Some(leader) = self.leader() {
             self.operators.last += 1;
             let id = RequestId(self.operators.last);
             self.announce(&format!("an operator asks: {}", wording::request(&request)));
@@ -350,12 +343,12 @@ impl Run<'_> {
                 .operators
                 .orders
                 .get_mut(&number)
-                .expect("it was just there");
+                .expect("looked up above");
             (order.asked, order.of) = (Some(id), leadership);
             let delivery = Delivery::Operator { id, request };
             self.world.plan_local(now, leader, delivery);
         }
-        self.plan(now + PATIENCE, Planned::Operator(number));
+        self.plan(now + RETRY_INTERVAL, Planned::Operator(number));
     }
 
     /// Called when a master answers an operator's request.
@@ -402,8 +395,8 @@ impl Run<'_> {
         self.begin_moves_after(number);
     }
 
-    /// Whether the drain of an agent can still end. After the healing it cannot end if the agent
-    /// has lost its disk: then it has a new id.
+    /// Whether the drain of an agent can still complete. After the faults are healed, it cannot if
+    /// the agent has lost its disk, because the agent then has a new id.
     fn may_end(&self, want: &Want) -> bool {
         let Want::Ask(Request::ReactivateAgent { agent_id }) = want else {
             return false;

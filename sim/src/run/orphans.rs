@@ -1,9 +1,9 @@
-//! Ends frameworks whose scheduler will never return.
+//! Tears down frameworks whose scheduler will never return.
 //!
-//! A scheduler that has lost its framework's id begins a new framework. The old framework keeps its
-//! tasks until its failover timeout, which is a week by default, and agents cannot be drained
-//! because nobody acknowledges its updates. In production, an operator tears down such frameworks
-//! by hand. This module simulates that.
+//! A scheduler that has lost its framework id registers a new framework. The old framework keeps
+//! its tasks until its failover timeout, which is a week by default, and agents cannot be drained
+//! because no scheduler acknowledges its updates. In production, an operator tears down such
+//! frameworks by hand. This module simulates that.
 
 use super::operators::Want;
 use super::{Planned, Run};

@@ -1,4 +1,4 @@
-//! Judges a run: computes the verdict, and what was expected and found.
+//! Evaluates a run: computes the verdict, and the result of each expectation.
 
 mod spelled;
 mod why;
@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use tepui_core::words::counted;
 
-/// If a count is too high, this many events behind it are shown.
+/// How many of the contributing events are shown for a count that is too high.
 const EVENTS_SHOWN: usize = 10;
 
 /// How a run ended.
@@ -22,14 +22,14 @@ const EVENTS_SHOWN: usize = 10;
 pub enum Verdict {
     /// All invariants held, and all expectations were met.
     Passed,
-    /// The cluster kept its promises, but did not meet the expectations of the scenario: a count is
-    /// out of its bounds, or a fault never happened.
+    /// All invariants held, but an expectation of the scenario was not met: a count is out of
+    /// bounds, or a fault never happened.
     Expectation,
     /// The cluster did not converge in time.
     Liveness,
-    /// A promise was broken.
+    /// An invariant was violated.
     Safety,
-    /// There were more events than a run may have.
+    /// The run exceeded the limit on the number of events.
     NoProgress,
     /// The code panicked.
     Crash,
@@ -42,9 +42,9 @@ pub struct Judged {
     pub expectation: String,
     /// Whether the expectation was met.
     pub held: bool,
-    /// What was found.
+    /// The observed result.
     pub found: String,
-    /// Some of the events behind a count that is too high.
+    /// Some of the events that contributed to a count that is too high.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub events: Vec<Witness>,
 }
@@ -62,19 +62,19 @@ pub struct Outcome {
     pub verdict: Verdict,
     /// A hash over the whole run. It is the same whenever this seed is run again.
     pub trace_hash: u128,
-    /// Inputs that nodes handled.
+    /// The number of inputs that nodes handled.
     pub events: u64,
-    /// Messages between nodes.
+    /// The number of messages between nodes.
     pub messages: u64,
-    /// Faults.
+    /// The number of injected faults.
     pub faults: u64,
     /// How long the run was, in simulated seconds.
     pub simulated_s: f64,
     /// How many seconds after the healing the cluster had converged. `None` if it did not.
     pub converged_after_s: Option<f64>,
-    /// The violations.
+    /// The violated invariants.
     pub violations: Vec<Violation>,
-    /// Each expectation.
+    /// The result of each expectation.
     pub judged: Vec<Judged>,
     /// Rare paths that were taken.
     pub probes: BTreeMap<&'static str, u64>,

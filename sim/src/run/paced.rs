@@ -1,4 +1,4 @@
-//! Lets a program outside of the simulator take part in a run, and set its pace.
+//! Lets an external program take part in a run, and control how fast simulated time advances.
 
 use super::{Planned, Run};
 use crate::world::World;
@@ -14,13 +14,11 @@ pub trait Pacer: fmt::Debug {
     /// still meanwhile. Returns the simulated time until the next call, which must not be zero.
     fn exchange(&mut self, world: &mut World) -> Duration;
 
-    /// The scheduler's part of the goal `frameworks.subscribed` or `tasks.all-running`.
-    ///
-    /// # Errors
-    /// Describes what is missing.
-    fn reached(&self, world: &World, goal: &str) -> Result<(), String>;
+    /// Describes what the scheduler still lacks to reach the goal `frameworks.subscribed` or
+    /// `tasks.all-running`. Returns `None` if it has reached the goal.
+    fn missing(&self, world: &World, goal: &str) -> Option<String>;
 
-    /// What follows the seed in the command that starts this run again, with a space before it.
+    /// The flags that follow the seed in the command that repeats this run, with a leading space.
     fn flags(&self) -> String;
 }
 
@@ -43,6 +41,9 @@ impl Run<'_> {
     /// Checks the outside scheduler's part of a goal, if the run has such a scheduler.
     pub(super) fn pacer_reached(&self, goal: &str) -> Result<(), String> {
         let pacer = self.pacer.as_ref();
-        pacer.map_or(Ok(()), |pacer| pacer.reached(&self.world, goal))
+        match pacer.and_then(|pacer| pacer.missing(&self.world, goal)) {
+            Some(missing) => Err(missing),
+            None => Ok(()),
+        }
     }
 }

@@ -27,7 +27,7 @@ use tepui_core::{agent, executor, log, master};
 pub(super) enum Masters {
     /// Bare replicas of the log.
     Log(Vec<log::Config>),
-    /// Whole masters.
+    /// Complete masters.
     Whole(Vec<master::Config>),
 }
 
@@ -56,8 +56,8 @@ pub struct Plan {
     pub(super) disks: DiskConfig,
     /// The names of the scenario's variants that this plan includes.
     pub(super) active: Vec<String>,
-    /// One plan for each combination of variants. In the index of a plan plus one, each variant has
-    /// a bit.
+    /// One plan for each non-empty combination of variants. The index plus one is a bit mask of the
+    /// variants.
     combinations: Vec<Plan>,
 }
 
@@ -107,14 +107,14 @@ impl Plan {
         format!("{} {} --seed {seed}", self.command, self.file)
     }
 
-    /// The plan for a seed, which draws the variants that are included.
+    /// The plan with the variants that this seed selects.
     pub(super) fn of_seed(&self, seed: u64) -> &Plan {
         let mut rng = Rng::from_seed(seed, "variants");
         let mut places = 0;
         for (place, variant) in self.scenario.variants.iter().enumerate() {
             places |= usize::from(variant.share.draw(&mut rng)) << place;
         }
-        // With no variant at all, the plan is `self`.
+        // If no variant is selected, the plan is `self`.
         let combination = places.checked_sub(1);
         combination.map_or(self, |place| &self.combinations[place])
     }
@@ -225,8 +225,8 @@ impl Builder<'_> {
         }
     }
 
-    /// For each master, the masters that its flags list at the start: all initial masters, and also
-    /// itself if it is a spare one.
+    /// The `--masters` list that each master starts with: all initial masters, plus itself if it is
+    /// a spare.
     fn infos(&self) -> Vec<(MasterId, Vec<MasterInfo>)> {
         let cluster = &self.scenario.cluster;
         let first: Vec<MasterInfo> = (1..=cluster.masters).map(Self::info).collect();
@@ -326,15 +326,14 @@ impl Builder<'_> {
             specs[number as usize - 1].info.hostname = hostname;
         }
         // Masters distinguish the agents of one host by their ports.
-        for spec in specs
-            .iter_mut()
-            .filter(|_| matches!(cluster.agents, Agents::Groups(_)))
-        {
-            let earlier = on_host.entry(spec.info.hostname.clone()).or_default();
-            let port = spec.info.port.checked_add(*earlier);
-            spec.info.port =
-                port.ok_or_else(|| self.bad("hostname", "too many agents share it"))?;
-            *earlier += 1;
+        if matches!(cluster.agents, Agents::Groups(_)) {
+            for spec in &mut specs {
+                let earlier = on_host.entry(spec.info.hostname.clone()).or_default();
+                let port = spec.info.port.checked_add(*earlier);
+                spec.info.port =
+                    port.ok_or_else(|| self.bad("hostname", "too many agents share it"))?;
+                *earlier += 1;
+            }
         }
         Ok(specs)
     }

@@ -1,4 +1,5 @@
-//! Faults of the programs of apps and jobs. The users, who simulate the programs, apply them.
+//! Faults in the programs of apps and jobs. The simulated users apply them, because they also
+//! simulate the programs.
 
 use super::Run;
 use crate::node::Role;
@@ -8,7 +9,7 @@ use crate::time::SimTime;
 use std::time::Duration;
 
 impl Run<'_> {
-    /// Returns `false` if the target selects no agent.
+    /// Makes new tasks on the target's agents fail. Returns `false` if the target selects no agent.
     pub(super) fn fail_tasks(&mut self, target: &Target, lasts: Option<Duration>) -> bool {
         let mut hosts = self.resolve(target);
         hosts.retain(|node| self.world.node(*node).role == Role::Agent);
@@ -28,7 +29,8 @@ impl Run<'_> {
         true
     }
 
-    /// When a fault that begins now ends: after `lasts`, or with the healing if that is earlier.
+    /// The end time of a fault that starts now: after `lasts`, or when all faults are healed if
+    /// that is earlier.
     fn end_of_fault(&self, lasts: Option<Duration>) -> Duration {
         let now = self.world.now.since(SimTime::ZERO);
         let end = lasts.map_or(Duration::MAX, |lasts| now + lasts);

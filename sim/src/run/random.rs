@@ -53,7 +53,7 @@ impl Run<'_> {
             return;
         };
         let until = random.until.map(|span| SimTime::ZERO + span.0);
-        // Without a healing, random faults still end when the last phase begins.
+        // Even with `heal: false`, random faults stop when the liveness phase starts.
         let is_over = self.healing || self.world.now > self.healed_at;
         if is_over || until.is_some_and(|until| self.world.now >= until) {
             return;
@@ -212,7 +212,7 @@ impl Run<'_> {
         let names = self.names(&groups[0].0);
         let way = if one_way { "one way" } else { "both ways" };
         self.announce(&format!(
-            "partition, {way}: {names} not heard by the others"
+            "partition, {way}: {names} cannot reach the others"
         ));
         self.spell_cuts(&groups, Some(lasts));
         let cuts = self.cut_all(&groups);
@@ -245,10 +245,10 @@ impl Run<'_> {
                     "disk_full" => faults.full = true,
                     "fail_sync" => faults.fail_sync = true,
                     "slow_disk" => faults.slow = slow,
-                    other => unreachable!("nobody wrote down what {other} does"),
+                    other => unreachable!("unknown kind of fault: {other}"),
                 }
             }
         }
-        self.later(Some(lasts), Undo::MendDisk(nodes));
+        self.later(Some(lasts), Undo::RepairDisk(nodes));
     }
 }

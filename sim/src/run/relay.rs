@@ -1,8 +1,8 @@
-//! A random fault that cuts off one leader after the other, each as soon as it has begun to write.
+//! A random fault that cuts off successive leaders, each as soon as it starts to write.
 //!
-//! The writes of a short leadership are accepted by some replicas and learned by none. If the
+//! The writes of a short-lived leader are accepted by some replicas and learned by none. If the
 //! previous leader returns at the same moment, the next leader finds two values for one position,
-//! and has to choose the right one.
+//! and has to choose the correct one.
 
 use super::{Planned, Run, Undo};
 use crate::net::Cut;
@@ -10,7 +10,7 @@ use crate::node::NodeIndex;
 use crate::time::SimTime;
 use std::time::Duration;
 
-/// The most leaders that are cut off, one after the other.
+/// The maximum number of successive leaders that are cut off.
 const FALLS_MAX: u64 = 4;
 
 /// The shortest and the longest time until the next check for a new leader.
@@ -36,7 +36,7 @@ impl Run<'_> {
         }
     }
 
-    /// Cuts a leader off until the next master has begun to lead.
+    /// Cuts a leader off until another master takes over.
     fn fall(&mut self, leader: NodeIndex, more: u64, lasts: Duration) {
         let names = self.names(&[leader]);
         self.announce(&format!("cut off while it leads: {names}"));
@@ -53,10 +53,10 @@ impl Run<'_> {
             more,
             until: self.world.now + lasts,
         };
-        self.go_on(relay);
+        self.schedule_relay_check(relay);
     }
 
-    fn go_on(&mut self, relay: Relay) {
+    fn schedule_relay_check(&mut self, relay: Relay) {
         let soon = self.world.streams.faults.between(NOTICED.0, NOTICED.1);
         self.plan(self.world.now + soon, Planned::Relay(relay));
     }
@@ -67,13 +67,14 @@ impl Run<'_> {
         if self.healing {
             return;
         }
-        let next = self
-            .leader()
-            .filter(|leader| *leader != relay.fallen)
-            .filter(|_| relay.more > 0);
+        let next = if relay.more > 0 {
+            self.leader().filter(|leader| *leader != relay.fallen)
+        } else {
+            None
+        };
         let left = relay.until.since(self.world.now);
         if next.is_none() && !left.is_zero() {
-            return self.go_on(relay);
+            return self.schedule_relay_check(relay);
         }
         self.spell_healing();
         self.undo(Undo::Heal(relay.cuts));

@@ -87,8 +87,8 @@ impl Run<'_> {
             if let Some(missing) = group.users().missing(&self.world, index) {
                 return Err(format!("{}: {missing}", group.name()));
             }
-            // A scheduler rightly gives up the tasks of an agent that never returns.
-            if self.plan.scenario.liveness.heal || self.silent_agents().is_empty() {
+            // A scheduler is allowed to drop the tasks of an agent that never returns.
+            if self.plan.scenario.liveness.heal || self.unresponsive_agents().is_empty() {
                 self.knows_its_tasks(node, leader.driver(), leader.tasks())?;
             }
         }

@@ -1,5 +1,5 @@
-//! Makes random requests of operators, and undoes them later. When everything is healed, resets all
-//! that they changed.
+//! Sends random operator requests, and undoes them later. When all faults are healed, resets
+//! everything that they changed.
 
 use super::operators::Want;
 use super::start_first::Drains;
@@ -196,12 +196,12 @@ impl Run<'_> {
                     operation,
                 }));
             }
-            other => unreachable!("{other:?} is nothing that operators do"),
+            other => unreachable!("{other:?} is not an operator action"),
         }
     }
 
     /// Called when everything is healed. Ends maintenance, reactivates agents and removes quota.
-    pub(super) fn put_in_order(&mut self) {
+    pub(super) fn undo_operator_changes(&mut self) {
         if !self.plan.scenario.has_random_requests() {
             return;
         }
@@ -221,7 +221,7 @@ impl Run<'_> {
             }
         }
         for node in self.world.indices() {
-            // An agent that was shut down for good starts again, and registers as a new agent.
+            // An agent that was shut down permanently restarts, and registers as a new agent.
             let node_state = &mut self.world.nodes[node.slot()];
             if node_state.role == Role::Agent && std::mem::take(&mut node_state.left) {
                 self.world.start(node);

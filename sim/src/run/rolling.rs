@@ -1,4 +1,4 @@
-//! Restarts processes one after the other, also to change their release.
+//! Restarts processes one at a time, optionally with another release.
 
 use super::{Planned, Run};
 use crate::node::NodeIndex;
@@ -56,7 +56,7 @@ impl Run<'_> {
         self.announce(&match rolling.release {
             None => format!("restarted: {name}"),
             Some(Release::Present) => format!("upgraded: {name}"),
-            Some(Release::Former) => format!("back to the former release: {name}"),
+            Some(Release::Former) => format!("back to the previous release: {name}"),
             Some(Release::Oldest) => format!("back to the oldest release: {name}"),
         });
         self.world.crash(node, Death::Killed);
@@ -71,12 +71,12 @@ impl Run<'_> {
         self.plan(at, Planned::Roll(rolling));
     }
 
-    /// Restarts processes with the other release: an earlier one if they run the present one, and
-    /// the other way round.
+    /// Restarts processes with the other release: an earlier release if they run the current one,
+    /// and vice versa.
     pub(super) fn random_upgrade(&mut self, nodes: Vec<NodeIndex>, lasts: Duration) {
         let back = match self.plan.scenario.cluster.release {
             Release::Oldest => (Release::Oldest, "goes back to the oldest release"),
-            _ => (Release::Former, "goes back to the former release"),
+            _ => (Release::Former, "goes back to the previous release"),
         };
         for node in &nodes {
             let (release, what) = match self.world.node(*node).format.is_present() {

@@ -26,7 +26,8 @@ struct Drain {
 pub(super) struct Drains(BTreeMap<u64, Drain>);
 
 impl Run<'_> {
-    /// Returns `false` if the step must wait for its agents to register.
+    /// Starts a drain with `start_first`. Returns `false` if the step must wait for its agents to
+    /// register.
     pub(super) fn drain_start_first(
         &mut self,
         target: &Target,
@@ -59,7 +60,8 @@ impl Run<'_> {
         true
     }
 
-    /// Call this when an order has its final answer.
+    /// Starts the moves of a drain once all its agents are deactivated. Call this when an order has
+    /// its final response.
     pub(super) fn begin_moves_after(&mut self, order: u64) {
         for drain in self.operators.start_first.0.values_mut() {
             if drain.deactivations.remove(&order) && drain.deactivations.is_empty() {
@@ -69,12 +71,13 @@ impl Run<'_> {
     }
 
     pub(super) fn on_moves_ended(&mut self, id: u64, is_complete: bool) {
-        // The healing may have cancelled it.
+        // The drain may have been cancelled when all faults were healed.
         let Some(drain) = self.operators.start_first.0.remove(&id) else {
             return;
         };
         if !is_complete {
-            // The command leaves the agents deactivated, and their other tasks running.
+            // After a timeout, `tepui drain` leaves the agents deactivated and their remaining
+            // tasks running.
             return;
         }
         for (node, agent_id) in drain.agents {

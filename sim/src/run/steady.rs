@@ -22,7 +22,8 @@ impl Run<'_> {
             return;
         };
         if !self.plan.scenario.liveness.heal {
-            // Faults that remain may still have effects, so only the demands are checked.
+            // With `heal: false`, the remaining faults may still have effects, so only the
+            // assertions are checked.
             return self.advance(self.world.now + lasts.0);
         }
         // If the cluster has only two masters, the leader's lease would end after four lost
@@ -54,7 +55,10 @@ impl Run<'_> {
     /// both, so there is no reason for an election.
     fn cut_one_link(&mut self) {
         let mut others = self.members();
-        let Some(leader) = self.leader().filter(|_| others.len() > 2) else {
+        if others.len() <= 2 {
+            return;
+        }
+        let Some(leader) = self.leader() else {
             return;
         };
         others.retain(|node| *node != leader);
@@ -75,7 +79,10 @@ impl Run<'_> {
         [
             ("elections", tallies.elections),
             ("starts of tasks", tallies.task_starts),
-            ("changes that schedulers are told", observer.tasks.changes()),
+            (
+                "task state changes that schedulers received",
+                observer.tasks.changes(),
+            ),
             ("removed frameworks", tallies.frameworks_removed),
             ("subscriptions", seen("master.framework-subscribed")),
             ("returned agents", seen("master.agent-reregistered")),

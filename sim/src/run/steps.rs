@@ -12,7 +12,7 @@ use std::time::Duration;
 /// election, for example.
 const RETRY_EVERY: Duration = Duration::from_millis(20);
 
-/// How long a run without a healing waits at most until the masters notice a silent agent.
+/// With `heal: false`, how long the run waits for the masters to notice an unresponsive agent.
 const NOTICE_MAX: Duration = Duration::from_secs(15 * 60);
 
 /// The name of the list whose steps count as faults.
@@ -22,7 +22,7 @@ const FAULTS: &str = "faults";
 #[derive(Debug)]
 pub(super) struct StepState<'a> {
     pub step: &'a Step,
-    /// The name of the scenario's list that has this step, and the number of the step in this list.
+    /// The name of the scenario list that contains this step, and the step's number in that list.
     pub list: &'static str,
     pub entry: usize,
     /// Whether the step still waits for its condition, and how often the awaited event has
@@ -34,7 +34,7 @@ pub(super) struct StepState<'a> {
     /// When the `for` of its last execution is over.
     pub ends_at: SimTime,
     /// Since when the target of the step has selected no node.
-    pub aimless_since: Option<SimTime>,
+    pub no_target_since: Option<SimTime>,
     /// The first message rule that the step created.
     pub rule: Option<RuleKey>,
     /// How many processes the step's rolling restart has not restarted yet. When everything is
@@ -59,7 +59,7 @@ impl<'a> StepState<'a> {
                 occurred: 0,
                 done: 0,
                 ends_at: SimTime::ZERO,
-                aimless_since: None,
+                no_target_since: None,
                 rule: None,
                 left_to_restart: 0,
             })
@@ -102,8 +102,9 @@ impl Run<'_> {
         }
     }
 
-    /// Advances until the masters have given up the silent agents whose tasks still run. Until
-    /// then the cluster looks settled, although the fault has had no effect yet.
+    /// Advances until the masters have marked the unresponsive agents with running tasks as
+    /// unreachable. Until then the cluster looks converged only because the fault has had no effect
+    /// yet.
     pub(super) fn await_notice(&mut self) {
         let until = self.world.now + NOTICE_MAX;
         let mut is_open = self.has_unnoticed_agent();
@@ -115,7 +116,7 @@ impl Run<'_> {
     }
 
     /// The agents with containers that are not running, or are cut off from the leader.
-    pub(super) fn silent_agents(&self) -> Vec<NodeIndex> {
+    pub(super) fn unresponsive_agents(&self) -> Vec<NodeIndex> {
         let world = &self.world;
         let leader = self.leader();
         let masters = leader.map_or_else(|| self.members(), |leader| vec![leader]);
@@ -129,7 +130,7 @@ impl Run<'_> {
     }
 
     fn has_unnoticed_agent(&self) -> bool {
-        let silent = self.silent_agents();
+        let silent = self.unresponsive_agents();
         let Some(registry) = self.leader().and_then(|leader| self.world.registry(leader)) else {
             return !silent.is_empty();
         };
@@ -187,7 +188,7 @@ impl Run<'_> {
         let now = self.world.now;
         let state = &mut self.steps[index];
         if !found {
-            state.aimless_since.get_or_insert(now);
+            state.no_target_since.get_or_insert(now);
             self.plan(now + RETRY_EVERY, Planned::Step(index));
             return;
         }
@@ -208,7 +209,7 @@ impl Run<'_> {
         }
     }
 
-    /// Whether no message from a master can reach any other node now.
+    /// Whether `node` currently cannot reach any other node.
     fn is_silent(&self, node: NodeIndex) -> bool {
         let process = self.world.node(node).process;
         let is_elsewhere =
@@ -257,7 +258,7 @@ impl Run<'_> {
                 let held = self.world.net.rules.remove(key);
                 self.world.send_held(held);
             }
-            Undo::MendDisk(nodes) => {
+            Undo::RepairDisk(nodes) => {
                 for node in nodes {
                     if let Some(faults) = self.world.disk_faults(node) {
                         faults.full = false;

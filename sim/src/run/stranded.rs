@@ -17,14 +17,15 @@ const STRANDED_MAX: Duration = Duration::from_secs(40);
 /// How much longer that is for each master, because agents try all masters in turn.
 const PER_MASTER: Duration = Duration::from_secs(10);
 
-/// How often the promise is checked while any partition exists.
+/// How often the invariant is checked while any partition exists.
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 
-/// What the check stores between two looks.
+/// The state that is kept between two checks.
 #[derive(Debug, Default)]
 pub(super) struct Stranded {
     is_planned: bool,
-    /// The leader that should be replaced, the number of faults so far, and since when both hold.
+    /// The ballot of the leader that should be replaced, the number of faults so far, and since
+    /// when both are unchanged.
     due: Option<((Ballot, u64), SimTime)>,
 }
 
@@ -34,7 +35,10 @@ impl Run<'_> {
             Some(target) => self.resolve(target),
             None => self.all(Role::Agent),
         };
-        let Some(leader) = self.leader().filter(|_| !agents.is_empty()) else {
+        if agents.is_empty() {
+            return;
+        }
+        let Some(leader) = self.leader() else {
             return;
         };
         let draws = &mut self.world.streams.faults;
@@ -51,7 +55,7 @@ impl Run<'_> {
         self.later(Some(lasts), Undo::Heal(cuts));
     }
 
-    /// Call this when a partition begins.
+    /// Starts the periodic check. Call this when a partition starts.
     pub(super) fn watch_stranded(&mut self) {
         if !std::mem::replace(&mut self.stranded.is_planned, true) {
             self.plan(self.world.now + CHECK_EVERY, Planned::Stranded);
@@ -73,9 +77,9 @@ impl Run<'_> {
         let Some(better) = masters.find(|other| self.is_better(*other, leader)) else {
             return;
         };
-        // Any further fault may delay the takeover, so the time begins anew with each.
+        // Any further fault may delay the takeover, so each fault restarts the deadline.
         let state = (ballot, self.world.counts.faults);
-        let unchanged = before.filter(|(former, _)| *former == state);
+        let unchanged = before.filter(|(previous, _)| *previous == state);
         let since = unchanged.map_or(now, |(_, since)| since);
         self.stranded.due = Some((state, since));
         if now.since(since) >= STRANDED_MAX + PER_MASTER * self.members().len() as u32 {
@@ -106,8 +110,10 @@ impl Run<'_> {
             .filter(|node| !linked(*node, leader) && linked(*node, other))
             .filter(|node| {
                 let node = self.world.node(*node);
-                let Some(SimNode::Agent(agent)) = node.machine.as_ref().filter(|_| node.is_up())
-                else {
+                if !node.is_up() {
+                    return false;
+                }
+                let Some(SimNode::Agent(agent)) = node.machine.as_ref() else {
                     return false;
                 };
                 let is_admitted = agent.agent_id().is_some_and(|id| admitted.contains_key(id));
@@ -125,7 +131,8 @@ impl Run<'_> {
     }
 }
 
-/// The promise has no time limit for agents that are configured to search more slowly.
+/// Whether an agent searches for masters at the normal speed. The invariant's time limit does not
+/// apply to slower agents.
 fn searches_as_usual(config: &agent::Config) -> bool {
     let usual = agent::Config::default();
     config.connect_timeout <= usual.connect_timeout

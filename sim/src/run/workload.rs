@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// A client that gets no answer appends a new value after this time. Otherwise a lost answer would
 /// stop the client forever.
-const PATIENCE: Duration = Duration::from_millis(500);
+const APPEND_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The state of all clients.
 #[derive(Debug, Default)]
@@ -63,7 +63,7 @@ impl Run<'_> {
             };
             self.world.plan_local(now, leader, delivery);
         }
-        self.plan(now + PATIENCE, Planned::Client(client));
+        self.plan(now + APPEND_TIMEOUT, Planned::Client(client));
     }
 
     fn next_token(&mut self) -> u64 {

@@ -22,7 +22,7 @@ impl World {
     /// Sets the resources that an agent has after its next start.
     ///
     /// # Panics
-    /// If the node is no agent.
+    /// If the node is not an agent.
     pub fn set_resources(&mut self, node: NodeIndex, resources: &Resources) {
         let Spec::Agent(spec) = &mut self.nodes[node.slot()].spec else {
             panic!("only agents have resources");
@@ -34,7 +34,7 @@ impl World {
     /// its address, and with `renamed` also its host name.
     ///
     /// # Panics
-    /// If one of the nodes is no agent.
+    /// If one of the nodes is not an agent.
     pub fn clone_agent(&mut self, of: NodeIndex, to: NodeIndex, renamed: bool) {
         self.wipe(to);
         let original = &self.nodes[of.slot()];
@@ -43,7 +43,7 @@ impl World {
         };
         let storage = storage.cloned();
         let mut info = spec.info.clone();
-        // The boot ids of the two hosts must differ, also after further boots.
+        // The boot ids of the two hosts must differ, even after further reboots.
         let boot = original.host.boot + 1_000 * (to.0 + 1);
         let copy = &mut self.nodes[to.slot()];
         let Spec::Agent(spec) = &mut copy.spec else {
@@ -68,7 +68,7 @@ impl World {
             Delivery::Message { peer, payload } => match payload {
                 Payload::MasterToAgent(message) => Input::FromMaster { peer, message },
                 Payload::ExecutorToAgent(message) => Input::FromExecutor { peer, message },
-                other => unreachable!("nobody sends {other:?} to an agent"),
+                other => unreachable!("an agent never receives {other:?}"),
             },
             Delivery::LaunchContainer(launch) => {
                 let Some(input) = self.launch_container(index, &launch) else {
@@ -85,12 +85,12 @@ impl World {
                 message: String::new(),
             },
             Delivery::Shutdown => Input::Shutdown,
-            other => unreachable!("nobody sends {other:?} to an agent"),
+            other => unreachable!("an agent never receives {other:?}"),
         };
         let node = &mut self.nodes[index.slot()];
         let now = node.clock.read(self.now);
         let Some(SimNode::Agent(agent)) = &mut node.machine else {
-            unreachable!("the caller looked");
+            unreachable!("the caller checked the node's role");
         };
         self.recorder.input(index, now, &input);
         agent.handle(now, input, &mut self.agent_fx);
@@ -103,7 +103,7 @@ impl World {
         self.agent_fx.swap_into(&mut effects);
         for effect in effects.drain(..) {
             if self.nodes[index.slot()].machine.is_none() {
-                // The node has ended itself, so its remaining effects are not executed.
+                // The node has halted, so its remaining effects are not executed.
                 break;
             }
             self.trace.value(&effect);
@@ -156,7 +156,7 @@ impl World {
         let node = &self.nodes[index.slot()];
         let (Disk::Agent(storage), Some(SimNode::Agent(agent))) = (&node.disk, &node.machine)
         else {
-            unreachable!("the caller looked");
+            unreachable!("the caller checked the node's role");
         };
         let now = self.now;
         match message {
@@ -306,8 +306,9 @@ impl World {
             return;
         };
         let mut processes = machine.processes.iter();
-        let ignored = processes
-            .find(|(_, process)| process.has_started && process.is_to_end && !process.is_signalled);
+        let ignored = processes.find(|(_, process)| {
+            process.has_started && process.is_kill_requested && !process.is_signalled
+        });
         if let Some((task, _)) = ignored {
             let found = format!("{task} was to be killed, and never got a SIGTERM");
             let now = self.now;
@@ -316,7 +317,7 @@ impl World {
         }
     }
 
-    /// Ends a container with all its processes, and reports the exit to the agent.
+    /// Kills a container with all its processes, and reports the exit to the agent.
     pub(super) fn end_container(&mut self, executor: NodeIndex, status: Option<i32>) {
         let Some((agent, container_id)) = self.remove_container(executor) else {
             return;
@@ -329,9 +330,9 @@ impl World {
         self.plan_local(at, agent, delivery);
     }
 
-    /// Ends an executor and all its processes, and closes its connections. Does not report the exit
-    /// to the agent. Returns the agent and the container, or `None` if the executor has ended
-    /// before.
+    /// Kills an executor and all its processes, and closes its connections. Does not report the
+    /// exit to the agent. Returns the agent and the container, or `None` if the executor has
+    /// already exited.
     pub(super) fn remove_container(
         &mut self,
         executor: NodeIndex,

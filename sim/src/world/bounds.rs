@@ -9,10 +9,10 @@ use tepui_scenario::invariants::NO_PROGRESS;
 /// How many events a run may have.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
-    /// The most events at the same simulated time. This is a large number, because clusters of
-    /// thousands of nodes start at the same time.
+    /// The maximum number of events at the same simulated time. It is large, because thousands of
+    /// nodes may start at once.
     pub at_once_max: u64,
-    /// The most events of the whole run. This is far more than any scenario needs.
+    /// The maximum number of events in the whole run. This is far more than any scenario needs.
     pub events_max: u64,
     at_once: u64,
     events: u64,
@@ -51,8 +51,8 @@ impl Bounds {
 }
 
 impl World {
-    /// Ends the run with a violation. It is reported for the node that would have received the last
-    /// event.
+    /// Stops the run with a violation, which is reported for the node that would have received the
+    /// last event.
     pub(super) fn report_no_progress(&mut self, last: Event) {
         let node = self.node_of(last);
         let found = format!("{}; the last one was {last:?}", self.bounds.explain());

@@ -1,5 +1,5 @@
-//! Frameworks that misbehave. Their logic stays as it is: calls are dropped or added on their way
-//! to the master, so any scheduler can misbehave.
+//! Makes frameworks misbehave by dropping or adding calls on their way to the master. Their logic
+//! is unchanged, so this works for any scheduler.
 
 use super::{Payload, World};
 use crate::machine::SimNode;

@@ -8,8 +8,8 @@ use crate::observe::Tracer;
 use tepui_core::ids::MasterId;
 use tepui_core::{log, wire};
 
-/// The most inputs that are queued for a stopped process. Further inputs are lost, as if the socket
-/// buffer was full.
+/// The maximum number of inputs that are queued for a stopped process. Further inputs are lost, as
+/// if the socket buffer were full.
 const BACKLOG_MAX: usize = 1 << 16;
 
 /// After one input in this many, all invariants of the node that handled it are checked. After
@@ -55,7 +55,7 @@ impl World {
             Some(SimNode::Framework(_)) => self.step_framework(index, delivery),
             Some(SimNode::Instance(_)) => self.step_instance(index, delivery),
             Some(SimNode::Outside(inbox)) => {
-                // This line is written now, so that the chain of causes leads to it.
+                // Write this line now, so that the causal chain leads to it.
                 if matches!(delivery, Delivery::Disconnected { .. }) {
                     self.observer.note(self.now, index, "lost its master");
                 }
@@ -80,7 +80,7 @@ impl World {
         }
     }
 
-    /// Lets a tracer follow which event plans which.
+    /// Lets a tracer record which event schedules which.
     pub(crate) fn trace_queue(&mut self, tracer: &Tracer) {
         self.queue.trace(tracer);
     }
@@ -185,7 +185,7 @@ impl World {
         assert_eq!(
             decoded.as_ref(),
             Ok(&message),
-            "what goes over the wire comes out as it went in"
+            "a message is unchanged after encoding and decoding"
         );
         message
     }

@@ -96,7 +96,7 @@ const _: () = assert!(size_of::<Event>() <= 16);
 /// A message that one node sends to another.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Payload {
-    /// Between masters.
+    /// A message between masters.
     Log(log::Message),
     /// From an agent to a master.
     AgentToMaster(agent::ToMaster),
@@ -134,7 +134,7 @@ pub(super) use map_payload;
 /// An input of a node.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Delivery {
-    /// Its deadline has passed.
+    /// The node's deadline has passed.
     Tick,
     /// A datagram from another master.
     Datagram {
@@ -211,7 +211,7 @@ pub enum Delivery {
     Watch {
         /// The task.
         task_id: TaskId,
-        /// Its health check and its time limit.
+        /// The task's health check and time limit.
         watch: Box<tepui_core::executor::Watch>,
     },
     /// An executor's health check has ended.
@@ -245,10 +245,10 @@ pub enum Delivery {
     Abdicate,
     /// A scheduler is stopped.
     Stop {
-        /// Whether the framework is ended for good as well.
+        /// Whether the framework is torn down as well.
         teardown: bool,
     },
-    /// An agent is shut down for good.
+    /// An agent is shut down permanently.
     Shutdown,
     /// A master could not connect to an instance of a replicated scheduler.
     NotListening {
@@ -259,7 +259,7 @@ pub enum Delivery {
     SnapshotTaken {
         /// The last position of the log that the snapshot covers.
         through: log::Position,
-        /// Its bytes.
+        /// The encoded snapshot.
         state: Arc<[u8]>,
     },
 }

@@ -19,7 +19,8 @@ const TERMINATED: i32 = 143;
 const KILLED: i32 = 137;
 
 impl World {
-    /// `None` if the delivery is about a process that has ended.
+    /// Converts a delivery to an executor input. Returns `None` if the delivery is about a process
+    /// that has exited.
     fn executor_input(&mut self, index: NodeIndex, delivery: Delivery) -> Option<Input> {
         Some(match delivery {
             Delivery::Tick => Input::Tick,
@@ -32,7 +33,7 @@ impl World {
                 if let Event::Kill { task_id, .. } = &event
                     && let Some(process) = self.executor_mut(index).process(task_id)
                 {
-                    process.is_to_end = true;
+                    process.is_kill_requested = true;
                 }
                 Input::FromAgent { peer, event }
             }
@@ -76,7 +77,7 @@ impl World {
                 seen: Arc::default(),
                 cause: failure.unwrap_or_default().into(),
             },
-            other => unreachable!("nobody sends {other:?} to an executor"),
+            other => unreachable!("an executor never receives {other:?}"),
         })
     }
 
@@ -87,7 +88,7 @@ impl World {
         let node = &mut self.nodes[index.slot()];
         let now = node.clock.read(self.now);
         let Some(SimNode::Executor(executor)) = &mut node.machine else {
-            unreachable!("the caller looked");
+            unreachable!("the caller checked the node's role");
         };
         self.recorder.input(index, now, &input);
         executor.node.handle(now, input, &mut self.executor_fx);
@@ -95,7 +96,7 @@ impl World {
         self.executor_fx.swap_into(&mut effects);
         for effect in effects.drain(..) {
             if self.nodes[index.slot()].machine.is_none() {
-                // The node has ended itself, so its remaining effects are not executed.
+                // The node has halted, so its remaining effects are not executed.
                 break;
             }
             self.trace.value(&effect);
@@ -144,16 +145,16 @@ impl World {
             serial,
             stubborn,
             has_started: false,
-            is_to_end: false,
+            is_kill_requested: false,
             is_signalled: false,
         };
         executor.add_process(&task.task_id, process);
         let framework = executor.framework_id().clone();
         let host = executor.agent;
         self.observer
-            .on_process_start(self.now, (index, host), &framework, &task.task_id);
+            .on_process_start(self.now, index, host, &framework, &task.task_id);
         let delay = self.hosts.spawn + self.lateness();
-        self.report_process_start((index, host), framework, task, serial, delay);
+        self.report_process_start(index, host, framework, task, serial, delay);
         let started = self.now + delay;
         let task_id = task.task_id.clone();
         let mut exit = (script.runs_for).map(|after| (started + after, script.exit_code.into()));

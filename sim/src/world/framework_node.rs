@@ -1,4 +1,4 @@
-//! Schedulers of frameworks.
+//! Simulates the schedulers of frameworks.
 
 use super::{Delivery, Payload, World};
 use crate::machine::SimNode;
@@ -31,12 +31,12 @@ impl World {
             }
             Delivery::Request { body } => Input::Request { body },
             Delivery::Stop { teardown } => Input::Stop { teardown },
-            other => unreachable!("nobody sends {other:?} to a scheduler"),
+            other => unreachable!("a scheduler never receives {other:?}"),
         };
         let node = &mut self.nodes[index.slot()];
         let now = node.clock.read(self.now);
         let Some(SimNode::Framework(framework)) = &mut node.machine else {
-            unreachable!("the caller looked");
+            unreachable!("the caller checked the node's role");
         };
         self.recorder.input(index, now, &input);
         framework.handle(now, input, &mut self.framework_fx);
@@ -44,7 +44,7 @@ impl World {
         self.framework_fx.swap_into(&mut effects);
         for effect in effects.drain(..) {
             if self.nodes[index.slot()].machine.is_none() {
-                // The node has ended itself, so its remaining effects are not executed.
+                // The node has halted, so its remaining effects are not executed.
                 break;
             }
             self.trace.value(&effect);

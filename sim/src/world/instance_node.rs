@@ -1,4 +1,4 @@
-//! Instances of replicated schedulers.
+//! Simulates the instances of replicated schedulers.
 
 use super::{Delivery, Payload, World};
 use crate::machine::{SimNode, Spec};
@@ -31,7 +31,9 @@ impl World {
     }
 
     pub(super) fn step_instance(&mut self, index: NodeIndex, delivery: Delivery) {
-        let group = self.group_of(index).expect("the caller looked");
+        let group = self
+            .group_of(index)
+            .expect("the caller checked the node's role");
         let input = match delivery {
             Delivery::Tick => Input::Tick,
             Delivery::Connected { peer } => Input::Connected { peer },
@@ -53,21 +55,21 @@ impl World {
             }
             Delivery::Abdicate => Input::Abdicate,
             Delivery::Stop { .. } => Input::Stop,
-            // The step `scale` is for other schedulers.
+            // The `scale` step only applies to schedulers that are not replicated.
             Delivery::Request { .. } => return,
             other => unreachable!("an instance never receives {other:?}"),
         };
         let node = &mut self.nodes[index.slot()];
         let now = node.clock.read(self.now);
         let Some(SimNode::Instance(instance)) = &mut node.machine else {
-            unreachable!("the caller looked");
+            unreachable!("the caller checked the node's role");
         };
         let before = instance.term();
         let effects = instance.handle(now, input);
         // An instance may release outputs and step down within one input.
         let term = instance.term().or(before).unwrap_or_default();
         for effect in effects {
-            self.on_instance_effect((group, index), term, effect);
+            self.on_instance_effect(group, index, term, effect);
         }
         if self.is_latest_leader(group, index) {
             self.inform_users(group, Happening::Handled);
@@ -76,7 +78,8 @@ impl World {
 
     fn on_instance_effect(
         &mut self,
-        (group, index): (usize, NodeIndex),
+        group: usize,
+        index: NodeIndex,
         term: u64,
         effect: InstanceEffect,
     ) {
@@ -84,7 +87,7 @@ impl World {
             Effect::Connect { peer, address } => self.dial(index, peer, &address),
             Effect::Close { peer } => self.close_stream(index, peer),
             Effect::ToMaster { peer, message } => {
-                self.on_instance_call((group, index), term, &message);
+                self.on_instance_call(group, index, term, &message);
                 self.send_stream(index, peer, Payload::SchedulerToMaster(message));
             }
             Effect::Answer { id, result } => {
@@ -109,12 +112,7 @@ impl World {
         }
     }
 
-    fn on_instance_call(
-        &mut self,
-        (group, index): (usize, NodeIndex),
-        term: u64,
-        message: &ToMaster,
-    ) {
+    fn on_instance_call(&mut self, group: usize, index: NodeIndex, term: u64, message: &ToMaster) {
         self.trace.value(message);
         if !matches!(message.call, Call::Replicated(_)) {
             let name = self.groups[group].name();

@@ -40,12 +40,12 @@ impl World {
             Delivery::SnapshotTaken { through, state } => {
                 log::Input::SnapshotTaken { through, state }
             }
-            other => unreachable!("nobody sends {other:?} to a bare replica"),
+            other => unreachable!("a bare replica never receives {other:?}"),
         };
         let node = &mut self.nodes[index.slot()];
         let now = node.clock.read(self.now);
         let Some(SimNode::Log(replica)) = &mut node.machine else {
-            unreachable!("the caller looked");
+            unreachable!("the caller checked the node's role");
         };
         replica.node.handle(now, input, &mut self.log_fx);
         self.settle_log(index);
@@ -57,7 +57,7 @@ impl World {
         self.log_fx.swap_into(&mut effects);
         for effect in effects.drain(..) {
             if self.nodes[index.slot()].machine.is_none() {
-                // The node has ended itself, so its remaining effects are not executed.
+                // The node has halted, so its remaining effects are not executed.
                 break;
             }
             self.trace.value(&effect);
@@ -104,7 +104,7 @@ impl World {
                 self.plan_local(at, index, Delivery::SnapshotTaken { through, state });
             }
             E::Changed { token, state } => self.observer.on_masters_change(token, state),
-            E::Halt(log::Fatal::Removed) => self.leave(index, "was removed, and ends"),
+            E::Halt(log::Fatal::Removed) => self.leave(index, "was removed, and exits"),
             E::Halt(fatal) => self.halt(index, &fatal.to_string()),
             other => self.observer.on_log_event(self.now, index, &other),
         }

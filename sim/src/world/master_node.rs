@@ -34,14 +34,14 @@ impl World {
             Delivery::Message { peer, payload } => match payload {
                 Payload::AgentToMaster(message) => Input::FromAgent { peer, message },
                 Payload::SchedulerToMaster(message) => Input::FromScheduler { peer, message },
-                other => unreachable!("nobody sends {other:?} to a master"),
+                other => unreachable!("a master never receives {other:?}"),
             },
-            other => unreachable!("nobody sends {other:?} to a master"),
+            other => unreachable!("a master never receives {other:?}"),
         };
         let node = &mut self.nodes[index.slot()];
         let now = node.clock.read(self.now);
         let Some(SimNode::Master(master)) = &mut node.machine else {
-            unreachable!("the caller looked");
+            unreachable!("the caller checked the node's role");
         };
         if let Input::FromScheduler { peer, message } = &input
             && master.leading().is_some()
@@ -60,7 +60,7 @@ impl World {
         self.master_fx.swap_into(&mut effects);
         for effect in effects.drain(..) {
             if self.nodes[index.slot()].machine.is_none() {
-                // The node has ended itself, so its remaining effects are not executed.
+                // The node has halted, so its remaining effects are not executed.
                 break;
             }
             self.trace.value(&effect);
@@ -74,7 +74,8 @@ impl World {
         }
     }
 
-    /// Passes a master's answer to an operator on to the observer, with a text for the timeline.
+    /// Forwards a master's response to an operator request to the observer, with a line for the
+    /// timeline.
     fn on_operator_answer(
         &mut self,
         index: NodeIndex,
@@ -89,7 +90,8 @@ impl World {
             .on_operator_answer(self.now, index, id, answer, &told);
     }
 
-    /// The address of a simulated instance is the name of its node.
+    /// Tells the master if no instance is listening at `address`. The address of a simulated
+    /// instance is the name of its node.
     fn check_listening(&mut self, master: NodeIndex, address: String) {
         let Some(instance) = self.observer.find(&address) else {
             return;
@@ -128,9 +130,9 @@ impl World {
                 let node = &self.nodes[index.slot()];
                 if let Some(SimNode::Master(master)) = &node.machine {
                     let registry = master.registry();
-                    let view = (node.clock.mono(self.now), registry);
+                    let clock = node.clock.mono(self.now);
                     self.observer
-                        .on_leader_says(self.now, index, view, peer, &message);
+                        .on_leader_says(self.now, index, clock, registry, peer, &message);
                     self.observer
                         .on_master_to_scheduler(self.now, index, registry, &message);
                 }
@@ -164,7 +166,7 @@ impl World {
             Effect::MastersChange { token, state } => {
                 self.observer.on_masters_change(token, state);
             }
-            Effect::Halt(Fatal::Removed) => self.leave(index, "was removed, and ends"),
+            Effect::Halt(Fatal::Removed) => self.leave(index, "was removed, and exits"),
             Effect::Halt(fatal) => self.halt(index, &fatal.to_string()),
         }
     }

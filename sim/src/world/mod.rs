@@ -84,9 +84,9 @@ pub struct World {
     pub nodes: Vec<Node>,
     /// The replicated schedulers.
     pub groups: Vec<Group>,
-    /// How much later than usual the run begins by the wall clocks.
+    /// The offset of the wall clocks from the default start time of a run.
     pub(crate) wall_offset_ms: i64,
-    /// What simulated users have ordered, and the run has not executed yet.
+    /// Operator actions that simulated users have requested, and that the run has not executed yet.
     pub(crate) interventions: Vec<crate::replicated::Intervention>,
     /// The network between the hosts of the nodes.
     pub net: Network,
@@ -126,7 +126,7 @@ pub struct World {
     framework_scratch: Vec<scheduler::Effect>,
 }
 
-/// The most effects of one input. More of them are a bug in the core.
+/// The maximum number of effects of one input. More would be a bug in the core.
 const EFFECTS_MAX: usize = MasterNode::EFFECTS_MAX;
 
 impl World {
@@ -239,7 +239,7 @@ impl World {
     pub fn named(&self, name: &str) -> Vec<NodeIndex> {
         let number = name.strip_prefix("agent-").filter(|n| !n.starts_with('0'));
         let number = number.and_then(|number| number.parse::<u32>().ok());
-        // The agents follow the masters.
+        // The agents' slots come after those of the masters.
         let slot = number.map(|number| self.masters.len() + number as usize - 1);
         if let Some(slot) = slot
             && (self.nodes.get(slot)).is_some_and(|node| node.role == Role::Agent)
@@ -275,7 +275,7 @@ impl World {
         self.masters.get((id.0 as usize).wrapping_sub(1)).copied()
     }
 
-    /// The id of the master that runs in a node. `None` if it is no master.
+    /// The id of the master that runs in a node. `None` if the node is not a master.
     #[must_use]
     pub fn master_id(&self, index: NodeIndex) -> Option<MasterId> {
         let place = self.masters.iter().position(|master| *master == index)?;

@@ -168,11 +168,11 @@ impl World {
         }
     }
 
-    /// Ends a process.
+    /// Kills a process.
     pub fn crash(&mut self, index: NodeIndex, death: Death) {
         let node = &mut self.nodes[index.slot()];
         if node.process == Process::Down {
-            // The containers of a killed agent have gone on running.
+            // The containers of a killed agent keep running, so a power cut still has to stop them.
             if death == Death::PowerCut && std::mem::take(&mut node.host_up) {
                 self.reboot_host(index);
             }
@@ -198,7 +198,7 @@ impl World {
         }
     }
 
-    /// Ends all containers on a host that has lost power, and prepares its next boot.
+    /// Kills all containers on a host that has lost power, and prepares its next boot.
     fn reboot_host(&mut self, index: NodeIndex) {
         let host = &mut self.nodes[index.slot()].host;
         host.boot += 1;
@@ -211,8 +211,7 @@ impl World {
         }
     }
 
-    /// Ends a process that has finished normally. It is not started again when everything is
-    /// healed.
+    /// Lets a process exit normally. It is not restarted when all faults are healed.
     pub fn leave(&mut self, index: NodeIndex, why: &str) {
         self.crash(index, Death::Killed);
         self.nodes[index.slot()].left = true;
@@ -233,7 +232,7 @@ impl World {
         }
     }
 
-    /// Ends a process that cannot continue because of an error.
+    /// Halts a process that cannot continue because of an error.
     pub(super) fn halt(&mut self, index: NodeIndex, why: &str) {
         self.crash(index, Death::Killed);
         self.nodes[index.slot()].halted = Some(why.to_owned());

@@ -59,5 +59,5 @@ where
     }
     let read = |record| format.decode(&wire::encode(record));
     let records: Result<Vec<W>, _> = records.iter().map(read).collect();
-    records.unwrap_or_else(|error| panic!("the former release cannot read its disk: {error}"))
+    records.unwrap_or_else(|error| panic!("the previous release cannot read its disk: {error}"))
 }

@@ -95,7 +95,7 @@ impl World {
             .is_some_and(|faults| std::mem::take(&mut faults.fail_sync));
         if failed {
             // The kernel now treats these pages as clean, so a second sync would succeed without
-            // writing them. No write may be reported as durable any more, so the process ends.
+            // writing them. No write may be reported as durable any more, so the process halts.
             self.halt(index, "fsync failed: input/output error");
             return;
         }
@@ -108,7 +108,7 @@ impl World {
             }),
             Disk::Agent(storage) => storage.finish_sync(lane, |_| {}),
             Disk::Framework(storage) => storage.finish_sync(lane, |_| {}),
-            Disk::None => unreachable!("nobody syncs what is not there"),
+            Disk::None => unreachable!("a node without a disk never syncs"),
         };
         self.counts.writes += 1;
         if waits {

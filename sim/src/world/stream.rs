@@ -94,7 +94,7 @@ impl World {
         // The `Connected` event of the opener must arrive before any message from the acceptor.
         connection.lane(Side::Acceptor).last_arrival = back;
         let outbound = &mut self.nodes[dial.from.slot()].outbound;
-        // An executor has one connection. By default there would be room for four.
+        // An executor has only one connection, but a `Vec` would allocate four slots by default.
         outbound.reserve_exact(1);
         outbound.push((peer, key));
         self.plan_local(back, dial.from, Delivery::Connected { peer });
@@ -326,7 +326,8 @@ impl World {
         if self.node(node).role != Role::Executor {
             return self.net.connections.of_node(node);
         }
-        // Executors end often, and accept no connections. So the search of all is avoided.
+        // Executors exit often and accept no connections, so avoid scanning all connections for
+        // them.
         let outbound = self.node(node).outbound.iter();
         let mut found: Vec<_> = outbound.map(|(_, key)| (*key, Side::Opener)).collect();
         found.sort_unstable();

@@ -16,17 +16,18 @@ use tepui_core::time::Wall;
 /// How long a request takes to reach an instance.
 const REQUEST_TAKES: Duration = Duration::from_micros(200);
 
-/// How long it takes to learn that no instance leads. Users may retry at once, so time must pass.
+/// How long a request takes to fail when no instance leads. It must not be zero, because users may
+/// retry immediately.
 const FAILURE_TAKES: Duration = Duration::from_millis(20);
 
 impl World {
-    /// Adds a replicated scheduler. Its users wake at once.
+    /// Adds a replicated scheduler. Its users are woken immediately.
     pub(crate) fn add_group(&mut self, group: Group) {
         self.groups.push(group);
         self.plan_for_users(self.groups.len() - 1, Duration::ZERO, Due::Wake(0));
     }
 
-    /// What a correct wall clock shows.
+    /// The time on a correct wall clock.
     pub(crate) fn wall(&self) -> Wall {
         let clock = Clock::new(SimTime::ZERO, 0, self.wall_offset_ms);
         clock.read(self.now).wall
@@ -89,7 +90,7 @@ impl World {
                 if let Some(process) = scheduler.processes().get(&task_id) {
                     let executor = process.executor;
                     let serial = process.serial;
-                    // The executor must learn of the start before the end.
+                    // The executor must receive the start of the process before its exit.
                     let started = SimTime::ZERO + process.started + self.hosts.spawn;
                     let end = Delivery::ProcessExited {
                         task_id,
@@ -136,7 +137,7 @@ impl World {
         }
     }
 
-    /// Fails the requests that a process has died with, if it is an instance.
+    /// If the dead node is an instance of a replicated scheduler, fails its open requests.
     pub(super) fn fail_requests_of(&mut self, node: NodeIndex) {
         let Some(group) = self.group_of(node) else {
             return;
@@ -154,7 +155,8 @@ impl World {
     /// Call this when a task's process starts, with its serial, in an executor on a host.
     pub(super) fn report_process_start(
         &mut self,
-        (executor, host): (NodeIndex, NodeIndex),
+        executor: NodeIndex,
+        host: NodeIndex,
         framework_id: FrameworkId,
         task: &Arc<TaskInfo>,
         serial: u64,

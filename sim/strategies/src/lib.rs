@@ -1,8 +1,8 @@
-//! [Proptest](proptest) strategies that draw a cluster and its faults, as a scenario for
+//! [Proptest](proptest) strategies that generate a cluster and its faults, as a scenario for
 //! [`tepui_sim::author::check`]. `sim/SCHEDULERS.md` has an example.
 //!
 //! A failing scenario shrinks towards fewer, earlier and shorter faults, and a smaller cluster with
-//! a better network. All fields are public, so a test can draw any part in its own way.
+//! a better network. All fields are public, so a test can use its own strategy for any of them.
 
 use proptest::collection::vec;
 use proptest::prelude::{Just, Strategy, prop_oneof};
@@ -30,19 +30,19 @@ pub struct Cluster {
 /// What a fault does to its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Harm {
-    /// Its connections are reset.
+    /// The node's connections are reset.
     Reset,
-    /// Its process is killed.
+    /// The node's process is killed.
     Crash,
-    /// Its process is stopped.
+    /// The node's process is paused.
     Pause,
-    /// It is cut off from all other nodes.
+    /// The node is cut off from all other nodes.
     Isolate,
-    /// Messages from it are lost.
+    /// Messages from the node are lost.
     CutOutbound,
-    /// Messages to it are lost.
+    /// Messages to the node are lost.
     CutInbound,
-    /// Its host loses power.
+    /// The node's host loses power.
     PowerCut,
 }
 
@@ -142,7 +142,7 @@ where
     F: Strategy<Value = Vec<Fault>>,
 {
     let workload = workload.to_owned();
-    // A smaller seed is another run, not a simpler one.
+    // Do not shrink the seed: a smaller seed gives a different run, not a simpler one.
     let seeds = (1..1_000_000_u64).no_shrink();
     (faults, clusters, seeds).prop_map(move |(faults, cluster, seed)| Scenario {
         seed,

@@ -70,8 +70,8 @@ fn a_scheduler_with_an_exhaustive_match_follows_a_failover() {
     assert_eq!(outcome.verdict, Verdict::Passed, "{:?}", outcome.violations);
 }
 
-/// The guide offered these paths before `author` existed. Two glob imports of one name compile only
-/// if both are the same item.
+/// Checks that the paths which the guide offered before `author` existed still work. Two glob
+/// imports of one name compile only if both are the same item.
 #[expect(unused_imports, reason = "it is enough that the paths resolve")]
 mod earlier_paths {
     mod earlier {

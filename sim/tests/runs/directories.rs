@@ -1,4 +1,4 @@
-//! `tepui sim run DIRECTORY --junit FILE`.
+//! Tests `tepui sim run DIRECTORY --junit FILE`.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Tests the explanation of failed runs, their pages, and the shrinker.
+//! Tests the explanation of failed runs, the HTML reports, and the shrinker.
 
 use serde::{Deserialize, Serialize};
 use tepui_sim::author::{Action, AgentId, Cost, Event, Invariant, Logic, Now, Outbox};
@@ -26,9 +26,8 @@ fn story(text: &str) -> Story {
 }
 
 fn shrink(text: &str, seed: u64, runs: u64) -> Result<String, String> {
-    let shrunk = explain::shrink(("test", text), seed, &Schedulers::new(), runs, &mut |_| {
-        true
-    })?;
+    let shrunk = explain::shrink("test", text, seed, &Schedulers::new(), runs, &mut |_| true)
+        .map_err(|error| error.to_string())?;
     assert!(shrunk.runs <= runs);
     Ok(shrunk.text)
 }

@@ -1,4 +1,4 @@
-//! Guarded upgrades, autoscaling and pods.
+//! Tests rolling updates with canaries and deadlines, autoscaling and pods.
 
 use crate::{failures, passes, run};
 use tepui_sim::run::Outcome;
@@ -36,9 +36,9 @@ fn the_canaries_of_a_pod_are_promoted_and_each_instance_counts_once() {
 #[test]
 fn a_return_fails_the_run_unless_the_program_is_meant_to_be_broken() {
     let outcome = passes(&upgrade("{ /a: { never_healthy: true } }"), 1);
-    assert!(found(&outcome, "deploy /a").starts_with("returned after 2"));
+    assert!(found(&outcome, "deploy /a").starts_with("rolled back after 2"));
     let slow = failures(&run(&upgrade("{ /a: { healthy_after: 30s } }"), 1));
-    assert!(slow.starts_with("deploy /a: returned after"), "{slow}");
+    assert!(slow.starts_with("deploy /a: rolled back after"), "{slow}");
 }
 
 #[test]

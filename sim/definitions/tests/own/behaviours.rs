@@ -1,4 +1,4 @@
-//! Placed instances, programs, steps and demands, each in a small cluster.
+//! Tests placed instances, program behaviours, steps and assertions, each in a small cluster.
 
 use crate::{failures, passes, run};
 use tepui_sim::run::{Outcome, Verdict};
@@ -77,7 +77,7 @@ fn a_version_keeps_its_behaviour_through_a_rollback() {
   - { at: 30s, roll_back: /a }",
     );
     let outcome = passes(&text, 1);
-    // An old instance receives SIGTERM after its successor's trial of 5 s and a drain of 1 s.
+    // An old instance receives SIGTERM after its replacement has run for 5 s, plus a drain of 1 s.
     let expected = [(3, 1), (12, 2), (16, 1), (25, 0), (33, 1)];
     assert!(
         serving(&outcome).ends_with(&expected),
@@ -119,7 +119,7 @@ fn demands_that_were_never_tested_do_not_pass() {
         jobs: { definitions: [{ name: j, command: 'true', schedule: '0 3 * * *' }] }";
     let rest = "expect: { serving: { /a: 2 }, on_time: { j: 1s }, after_each_fault: { /a: 1s } }";
     let found = failures(&run(&scenario(workload, rest), 1));
-    for says in ["never served", "no run was due", "no fault happened"] {
+    for says in ["were never ready", "no run was due", "no fault happened"] {
         assert!(found.contains(says), "{found}");
     }
 }

@@ -1,4 +1,5 @@
-//! Bad hosts, failing checks, overlapping runs, and the causes of a broken demand.
+//! Tests bad hosts, failing checks, overlapping job runs, and the explanation of a failed
+//! assertion.
 
 use crate::{failures, passes, plan, run};
 use tepui_sim::explain;

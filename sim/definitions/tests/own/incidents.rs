@@ -1,18 +1,22 @@
-//! Each incident passes as it is written, and happens without its lines that end in `# cure`.
+//! Checks that each incident scenario passes as written, and fails without the lines that are
+//! marked with `# fix`.
 
 use crate::{failures, incidents, passes, run};
 use std::fs;
 
-const WITHOUT_CURE: [(&str, &str); 10] = [
+const WITHOUT_FIX: [(&str, &str); 10] = [
     (
         "checks_across_a_partition",
-        "serving: /api 4: 3 of /api serve at 9",
+        "serving: /api 4: 3 of /api ready at 9",
     ),
     (
         "drain_of_the_only_instance",
         "a task on node2.example receives SIGTERM",
     ),
-    ("hoarded_offers", "2 of 6 of /web serve. No offers come"),
+    (
+        "hoarded_offers",
+        "2 of 6 instances of /web are ready. No offers come",
+    ),
     ("hung_run_blocks_its_job", "waits for an earlier run to end"),
     ("killed_while_starting", "its health check failed"),
     ("old_version_stops_too_soon", "receives SIGTERM; at worst 0"),
@@ -21,7 +25,7 @@ const WITHOUT_CURE: [(&str, &str); 10] = [
         "port 31080 is not offered by 5 agents",
     ),
     ("rack_without_power", "rack:MAX_PER:2 rule out"),
-    ("site_cut_off", "serving: /shop 4: 3 of /shop serve at 126"),
+    ("site_cut_off", "serving: /shop 4: 3 of /shop ready at 126"),
     (
         "why_waiting",
         "not done. No offer fits: too few cpus on 3 agents",
@@ -29,8 +33,8 @@ const WITHOUT_CURE: [(&str, &str); 10] = [
 ];
 
 #[test]
-fn every_incident_passes_and_needs_its_cure() {
-    let mut cured = 0;
+fn every_incident_passes_and_needs_its_fix() {
+    let mut fixed = 0;
     for entry in fs::read_dir(incidents()).unwrap() {
         let path = entry.unwrap().path();
         if path.extension().is_none_or(|extension| extension != "yaml") {
@@ -38,22 +42,22 @@ fn every_incident_passes_and_needs_its_cure() {
         }
         let text = fs::read_to_string(&path).unwrap();
         assert_eq!(passes(&text, 1).trace_hash, passes(&text, 1).trace_hash);
-        let Some((name, says)) = WITHOUT_CURE
+        let Some((name, says)) = WITHOUT_FIX
             .iter()
             .find(|(name, _)| path.file_stem().unwrap() == *name)
         else {
-            assert!(!text.contains("# cure"), "list {}", path.display());
+            assert!(!text.contains("# fix"), "list {}", path.display());
             continue;
         };
         let lines: Vec<&str> = text
             .lines()
-            .filter(|line| !line.ends_with("# cure"))
+            .filter(|line| !line.ends_with("# fix"))
             .collect();
         let found = failures(&run(&lines.join("\n"), 1));
         assert!(found.contains(says), "{name}: {found}");
-        cured += 1;
+        fixed += 1;
     }
-    assert_eq!(cured, WITHOUT_CURE.len());
+    assert_eq!(fixed, WITHOUT_FIX.len());
 }
 
 #[test]

@@ -16,7 +16,7 @@ fn incidents() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../scenarios/incidents")
 }
 
-/// The plan of a scenario that lies among the incidents.
+/// Builds the plan of a scenario as if its file were in `scenarios/incidents`.
 fn plan(text: &str) -> Result<Plan, Bad> {
     let file = incidents().join("test.yaml").display().to_string();
     Plan::new(&file, parse(&file, text)?, &tepui_definitions::schedulers())
@@ -39,7 +39,7 @@ fn passes(text: &str, seed: u64) -> Outcome {
     outcome
 }
 
-/// The expectations that were not met, one a line.
+/// The expectations that were not met, one per line.
 fn failures(outcome: &Outcome) -> String {
     let broken = outcome.judged.iter().filter(|judged| !judged.held);
     let lines = broken.map(|judged| format!("{}: {}\n", judged.expectation, judged.found));

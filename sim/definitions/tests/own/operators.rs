@@ -20,7 +20,7 @@ operations: [{{ at: 10s, operator: {{ {operator} }} }}]
 
 const DRAIN: &str = "drain: [agent-1, agent-2], start_first: true";
 
-/// When a third instance serves, in whole seconds.
+/// The time at which a third instance becomes ready, in whole seconds.
 fn first_replacement(outcome: &Outcome) -> Option<u64> {
     let mut points = outcome.gauges["serving /a"].points.iter();
     let (at, _) = points.find(|(_, serving)| *serving > 2)?;
@@ -66,7 +66,7 @@ fn start_first_leaves_tasks_with_volumes_to_the_drain() {
     let app = "container: { type: MESOS, volumes:
         [{ containerPath: data, mode: RW, persistent: { size: 10 } }] }";
     let outcome = run(&scenario(app, DRAIN, "liveness: { heal: false }"), 1);
-    assert!(failures(&outcome).contains("0 of 2 instances serve"));
+    assert!(failures(&outcome).contains("0 of 2 instances are ready"));
     assert_eq!(outcome.counts["task_starts"], 2);
 }
 

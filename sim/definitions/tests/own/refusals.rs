@@ -1,4 +1,4 @@
-//! What cannot run is refused before the run, in the user's words.
+//! Checks that invalid scenarios are rejected before the run, with a clear message.
 
 use crate::plan;
 use tepui_sim::framework::Schedulers;

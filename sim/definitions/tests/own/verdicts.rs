@@ -1,8 +1,8 @@
-//! Scenarios in which a wrong verdict is likely.
+//! Tests edge cases in which the simulator could easily report the wrong verdict.
 
 use crate::{failures, passes, plan, run};
 
-/// Two instances of `/a` serve on the two agents of the host `twin`.
+/// Builds a scenario in which two instances of `/a` run on the two agents of the host `twin`.
 fn placed(rest: &str) -> String {
     format!(
         "cluster: {{ agents: [{{ count: 2, hostname: twin }}, {{ count: 1 }}] }}
@@ -18,7 +18,7 @@ fn fails(text: &str, says: &str) {
     assert!(found.contains(says), "{text}\n{found}");
 }
 
-/// What a run that passes has found, one result a line.
+/// Runs a scenario that must pass, and returns its results, one per line.
 fn results(text: &str) -> String {
     let judged = passes(text, 1).judged.into_iter();
     judged.map(|one| one.found + "\n").collect()
@@ -28,7 +28,7 @@ fn results(text: &str) -> String {
 fn a_power_cut_ends_the_tasks_of_a_dead_agent() {
     let rest = "faults: [{ at: 5s, crash: agent-1 }, { at: 6s, power_cut: agent-1 }]
 expect: { serving: { /a: 2 } }";
-    fails(&placed(rest), "1 of /a serve at 6s");
+    fails(&placed(rest), "1 of /a ready at 6s");
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn a_run_without_a_healing_lasts_until_a_silent_agent_is_noticed() {
 fn the_healing_does_not_keep_a_bound() {
     let rest = "faults: [{ at: 5s, power_cut: twin }]
 expect: { after_each_fault: { /a: 2min } }";
-    fails(&placed(rest), "1 of 2 of /a serve");
+    fails(&placed(rest), "1 of 2 instances of /a are ready");
 }
 
 #[test]

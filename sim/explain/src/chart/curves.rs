@@ -4,9 +4,10 @@ use super::{Chart, GRID, INK, LANE, LETTER, MUTED, RED, View};
 use crate::Series;
 use crate::words::{belongs, moment, span, words};
 
-/// The most gauges that are drawn.
+/// The maximum number of gauges in a chart.
 const GAUGES_MAX: usize = 6;
-/// The most apps whose gauges a recording shows. It shows all gauges of the cluster.
+/// The maximum number of apps whose gauges are drawn for a recording. Cluster-wide gauges are
+/// always drawn.
 const RECORDED_APPS_MAX: usize = 12;
 
 const GAUGE_HEIGHT: f64 = 48.0;
@@ -17,7 +18,8 @@ fn is_of_app(series: &Series) -> bool {
 }
 
 impl Chart<'_> {
-    /// Draws the gauges of the apps concerned first, then those that changed most often.
+    /// Draws the gauges of the apps involved in the failure first, then the gauges that changed
+    /// most often.
     pub(super) fn all_series(&mut self) {
         let View { story, filter, .. } = *self.view;
         let (latencies, mut gauges): (Vec<&Series>, Vec<&Series>) =
@@ -45,13 +47,13 @@ impl Chart<'_> {
         if gauges.len() < all {
             self.y += LANE;
             let text = format!("{} more gauges: choose with --app", all - gauges.len());
-            self.text((self.left, self.y - 4.0), "start", MUTED, &text);
+            self.text(self.left, self.y - 4.0, "start", MUTED, &text);
         }
     }
 
     /// Draws the name and the base line of a series, and returns where that line is.
     fn begin_series(&mut self, series: &Series, height: f64) -> f64 {
-        self.text((self.left, self.y + 22.0), "start", INK, &series.name);
+        self.text(self.left, self.y + 22.0, "start", INK, &series.name);
         let bottom = self.y + 30.0 + height;
         self.path(&format!("M{} {bottom}H{}", self.left, self.right), GRID, "");
         self.y = bottom + 2.0;
@@ -108,7 +110,7 @@ impl Chart<'_> {
                 y(low) - 4.0
             };
             let x = self.x(at).max(self.left + 84.0);
-            self.text((x - 4.0, y), "end", RED, &format!("lowest: {low}"));
+            self.text(x - 4.0, y, "end", RED, &format!("lowest: {low}"));
         }
     }
 
@@ -126,7 +128,7 @@ impl Chart<'_> {
                 &title,
             );
             if width > 8.0 * LETTER {
-                self.text((x + width / 2.0, bottom - 20.0), "middle", MUTED, "unknown");
+                self.text(x + width / 2.0, bottom - 20.0, "middle", MUTED, "unknown");
             }
         }
     }

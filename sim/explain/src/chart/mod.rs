@@ -28,7 +28,8 @@ const STATES: [(State, &str); 6] = [
     (State::Slow, "slow"),
 ];
 
-/// The height of a lane with a name, and the most such lanes. The others share `THIN_HEIGHT`.
+/// The height of a labelled lane, and the maximum number of such lanes. All other lanes share
+/// `THIN_HEIGHT`.
 const LANE: f64 = 20.0;
 const NAMED_MAX: usize = 32;
 const THIN_HEIGHT: f64 = 400.0;
@@ -41,7 +42,7 @@ pub(crate) struct View<'a> {
     pub explanation: &'a Explanation,
     pub links: &'a [Link<'a>],
     pub filter: &'a Filter,
-    /// Makes the ids in the picture unique on its page.
+    /// A prefix that keeps the SVG's element ids unique within the HTML page.
     pub name: &'a str,
 }
 
@@ -122,7 +123,7 @@ impl Chart<'_> {
         (self.from..=self.until).contains(&at)
     }
 
-    fn text(&mut self, (x, y): (f64, f64), anchor: &str, fill: &str, text: &str) {
+    fn text(&mut self, x: f64, y: f64, anchor: &str, fill: &str, text: &str) {
         let text = escape(&plain(text));
         let place = format!("x=\"{x:.1}\" y=\"{y:.1}\" text-anchor=\"{anchor}\"");
         draw!(self, "<text {place} fill=\"{fill}\">{text}</text>");
@@ -136,7 +137,7 @@ impl Chart<'_> {
             letters.splice(room / 2..=letters.len() - room.div_ceil(2), ['\u{2026}']);
         }
         let name = String::from_iter(letters);
-        self.text((self.left - 11.0, y + 4.0), "end", fill, &name);
+        self.text(self.left - 11.0, y + 4.0, "end", fill, &name);
     }
 
     fn rect(&mut self, [x, y, width, height]: [f64; 4], fill: &str, title: &str) {
@@ -155,7 +156,8 @@ impl Chart<'_> {
         );
     }
 
-    /// Draws a state into a box. Faults leave a rim, so that the leader's colour shows behind them.
+    /// Draws a node's state as a box. Faults leave a border, so that the leader's colour stays
+    /// visible.
     fn state(&mut self, state: State, leader: usize, area: [f64; 4], title: &str) {
         let colour = LEADERS[leader % LEADERS.len()];
         let (fill, share) = match state {
@@ -168,7 +170,7 @@ impl Chart<'_> {
         };
         let [x, y, width, height] = area;
         let (fill, share) = match state {
-            // A thin lane has no room for a pattern or a rim.
+            // A thin lane is too small for a pattern or a border.
             State::Cut if height < LANE / 2.0 => (RED.into(), 1.0),
             _ if height < LANE / 2.0 && state > State::Follows => (fill, 1.0),
             _ => (fill, share),
@@ -188,7 +190,7 @@ impl Chart<'_> {
                 (x, self.y) = (0.0, self.y + LANE);
             }
             self.state(state, 0, [x, self.y + 2.0, 20.0, 16.0], name);
-            self.text((x + 24.0, self.y + 14.0), "start", MUTED, name);
+            self.text(x + 24.0, self.y + 14.0, "start", MUTED, name);
             x += width;
         }
         self.y += LANE;
@@ -219,13 +221,13 @@ impl Chart<'_> {
             if room >= 8 {
                 let mut short: String = text.chars().take(room).collect();
                 short.extend((short.len() < text.len()).then_some('\u{2026}'));
-                self.text((x + 5.0, self.y + 14.0), "start", MUTED, &short);
+                self.text(x + 5.0, self.y + 14.0, "start", MUTED, &short);
             }
         }
         self.y += LANE + 4.0;
     }
 
-    /// Places the lanes. In a large cluster, only the most important nodes get one with a name.
+    /// Lays out the lanes. In a large cluster, only the most important nodes get a labelled lane.
     fn lanes(&mut self) {
         let View { story, filter, .. } = *self.view;
         let linked = self.view.links.iter().filter_map(|link| link.event.node);
@@ -267,7 +269,7 @@ impl Chart<'_> {
             return;
         }
         let heading = format!("{} more nodes, one line each", thin.len());
-        self.text((self.left, self.y + 16.0), "start", MUTED, &heading);
+        self.text(self.left, self.y + 16.0, "start", MUTED, &heading);
         self.y += LANE + 4.0;
         let height = (THIN_HEIGHT / thin.len() as f64).min(6.0);
         for (place, node) in thin.iter().enumerate() {
@@ -291,7 +293,8 @@ impl Chart<'_> {
             let end = self.x(band.until);
             let name = STATES.iter().find(|(state, _)| *state == band.state);
             let name = name.map_or("", |(_, name)| name);
-            let cause = band.cause.filter(|_| band.state > State::Follows);
+            let is_fault = band.state > State::Follows;
+            let cause = if is_fault { band.cause } else { None };
             let cause = cause.map(|cause| story.describe(&story.events[cause], &[]));
             let until = moment(band.until.min(story.end));
             let when = format!("{name} from {} to {until}", moment(band.from));
@@ -324,7 +327,7 @@ impl Chart<'_> {
             self.path(&format!("M{x:.1} {top}V{}", self.y + 4.0), "#8883", "");
             let x = x.min(self.right + 14.0 - LETTER * text.len() as f64 / 2.0);
             for y in [top - 4.0, self.y + 18.0] {
-                self.text((x, y), "middle", MUTED, &text);
+                self.text(x, y, "middle", MUTED, &text);
             }
         }
     }
@@ -342,8 +345,11 @@ impl Chart<'_> {
             let lane = lane
                 .map_or(Some(&(top, LANE)), |lane| self.lanes.get(&lane))
                 .copied();
-            if let Some((y, height)) = lane.filter(|_| self.shows(link.event.at)) {
-                // The number of an action stands before its mark, and leaves its text free.
+            if self.shows(link.event.at)
+                && let Some((y, height)) = lane
+            {
+                // Put an action's number to the left of its mark, so that it does not cover the
+                // label.
                 let aside = if link.event.node.is_none() { 9.0 } else { 0.0 };
                 places.push((number, self.x(link.event.at) - aside, y + height / 2.0));
             }
@@ -357,7 +363,7 @@ impl Chart<'_> {
         for (number, x, y) in places.into_iter().rev() {
             let style = "r=\"8.5\" fill=\"#222\" stroke=\"#fff\"";
             draw!(self, "<circle cx=\"{x:.1}\" cy=\"{y:.1}\" {style}/>");
-            self.text((x, y + 4.0), "middle", "#fff", &number.to_string());
+            self.text(x, y + 4.0, "middle", "#fff", &number.to_string());
         }
     }
 }

@@ -1,5 +1,5 @@
-//! The changes that may make a scenario smaller. They treat it as a tree of values, so they also
-//! apply to keys that they do not name.
+//! Edits that may make a scenario smaller. They treat the scenario as a generic tree of values, so
+//! they also apply to keys that this module does not list.
 
 use crate::words::span;
 use serde_json::{Value, json};
@@ -37,7 +37,8 @@ const FIXED: [&str; 8] = [
 const STEPS: [&str; 2] = ["faults", "operations"];
 const SECOND: u64 = 1_000_000_000;
 
-/// The JSON pointers of all values, those that cost the most time first.
+/// The JSON pointers of all values, ordered so that the values that cost the most run time come
+/// first.
 pub(super) fn places(scenario: &Value) -> Vec<String> {
     fn add(value: &Value, place: &str, places: &mut Vec<String>) {
         places.push(place.to_owned());
@@ -45,7 +46,8 @@ pub(super) fn places(scenario: &Value) -> Vec<String> {
             let key = key.replace('~', "~0").replace('/', "~1");
             add(inner, &format!("{place}/{key}"), places);
         }
-        // From the last item on, so that a removal inside does not move those still to come.
+        // Iterate backwards, so that removing an item does not shift the items that are still to be
+        // visited.
         let items = value.as_array().into_iter().flatten().enumerate();
         for (index, item) in Vec::from_iter(items).into_iter().rev() {
             add(item, &format!("{place}/{index}"), places);
@@ -70,7 +72,7 @@ pub(super) fn places(scenario: &Value) -> Vec<String> {
     places
 }
 
-/// The scenario with the value at a place replaced, or removed.
+/// Returns the scenario with the value at the JSON pointer `place` replaced or removed.
 pub(super) fn with(scenario: &Value, place: &str, new: Option<Value>) -> Value {
     let mut scenario = scenario.clone();
     let (outer, key) = place.rsplit_once('/').unwrap_or_default();
@@ -90,8 +92,8 @@ pub(super) fn with(scenario: &Value, place: &str, new: Option<Value>) -> Value {
     scenario
 }
 
-/// Smaller values for a place, the boldest first. `None` removes its key. The items of a list are
-/// removed by the caller.
+/// Candidates to replace the value at `place`, the smallest first. `None` removes the key. The
+/// caller removes list items itself.
 pub(super) fn smaller(scenario: &Value, place: &str) -> Vec<Option<Value>> {
     let (Some(value), Some((outer, key))) = (scenario.pointer(place), place.rsplit_once('/'))
     else {
@@ -100,14 +102,14 @@ pub(super) fn smaller(scenario: &Value, place: &str) -> Vec<Option<Value>> {
     let is_fixed = outer.split('/').any(|key| FIXED.contains(&key));
     let losses = disk_losses(scenario);
     let mut all = Vec::new();
-    if let Some(count) = value
-        .as_u64()
-        .filter(|_| !is_fixed && COUNTS.contains(&key))
+    if !is_fixed
+        && COUNTS.contains(&key)
+        && let Some(count) = value.as_u64()
     {
         // A lost disk is recovered from the majority of the other masters.
         let least = match key {
             "masters" if losses > 0 => count,
-            // Simulated users expect that work can run somewhere, and complain without any bug.
+            // Without any agent, simulated users would report a failure even if there were no bug.
             "agents" if scenario.get("workload").is_some() => 1,
             "spare_masters" | "agents" => 0,
             "instances" => fewest_instances(scenario, outer, count),
@@ -119,7 +121,8 @@ pub(super) fn smaller(scenario: &Value, place: &str) -> Vec<Option<Value>> {
         let is_default = |new| new == 0 && key == "spare_masters";
         return Vec::from_iter(counts.map(|new| (!is_default(new)).then(|| json!(new))));
     }
-    // Less time to converge would make any cluster fail. The default of `after` may be later.
+    // These keys must stay: less time to converge would make any cluster fail, and the default of
+    // `after` may be later.
     let stays = [
         "/liveness",
         "/liveness/within",
@@ -138,10 +141,19 @@ pub(super) fn smaller(scenario: &Value, place: &str) -> Vec<Option<Value>> {
     if let Some([only @ Value::String(_)]) = value.as_array().map(Vec::as_slice) {
         all.push(Some(only.clone()));
     }
-    if let Some(time) = nanos(value).filter(|_| !is_fixed && TIMES.contains(&key) && losses < 2) {
+    if !is_fixed
+        && TIMES.contains(&key)
+        && losses < 2
+        && let Some(time) = nanos(value)
+    {
         let round = |unit: u64| time / unit * unit;
         let halves = [time / 8, time / 2, time * 3 / 4].map(|part| part / SECOND * SECOND);
-        let mut times = Vec::from_iter(halves.into_iter().filter(|_| key != "at"));
+        // `shorter_pauses` moves `at` earlier, so here it is only rounded.
+        let mut times = if key == "at" {
+            Vec::new()
+        } else {
+            halves.to_vec()
+        };
         times.extend([round(SECOND), round(SECOND / 10), round(SECOND / 1_000)]);
         times.retain(|new| (1..time).contains(new));
         times.dedup();
@@ -150,10 +162,11 @@ pub(super) fn smaller(scenario: &Value, place: &str) -> Vec<Option<Value>> {
     all
 }
 
-/// How many of its `count` instances the app or the step `scale` at a place must keep.
+/// The minimum instance count for the app or the `scale` step at `place`, which currently has
+/// `count`.
 ///
-/// With fewer than `serving` demands, every run fails. With exactly as many, the loss of any one
-/// instance does, which hides why the original lost more than its spare ones.
+/// With fewer instances than `serving` requires, every run fails. With exactly as many, the loss of
+/// any instance fails the run, which hides why the original lost more than its spare instances.
 fn fewest_instances(scenario: &Value, place: &str, count: u64) -> u64 {
     let entry = scenario.pointer(place).unwrap_or(&Value::Null);
     let Some(id) = entry["id"].as_str().or(entry["app"].as_str()) else {
@@ -161,10 +174,9 @@ fn fewest_instances(scenario: &Value, place: &str, count: u64) -> u64 {
     };
     // The id of an app in a group may be relative.
     let name = id.rsplit('/').next();
-    let demands = scenario["expect"]["serving"]
-        .as_object()
-        .into_iter()
-        .flatten();
+    let expect = &scenario["expect"];
+    let required = expect.get("serving").unwrap_or(&expect["must_be_ready"]);
+    let demands = required.as_object().into_iter().flatten();
     let own = demands.filter(|(app, _)| app.rsplit('/').next() == name);
     match own.filter_map(|(_, least)| least.as_u64()).max() {
         Some(demand) => count.min(demand.saturating_add(1)),
@@ -181,7 +193,8 @@ fn steps(scenario: &Value) -> impl Iterator<Item = &Value> {
     lists.flatten()
 }
 
-/// How many faults destroy data. If two of them come too close, no cluster can keep its promises.
+/// Counts the faults that destroy data. If two of them are too close together, even a correct
+/// cluster violates its invariants.
 fn disk_losses(scenario: &Value) -> usize {
     let damages = |faults: &Value| {
         let kinds = [
@@ -199,11 +212,16 @@ fn disk_losses(scenario: &Value) -> usize {
     steps.count() + usize::from(damages(&scenario["random"]))
 }
 
-/// The scenarios in which the pause before one step is shorter, and all that follows is earlier.
+/// Variations of the scenario in which the pause before one step is shorter, and all later steps
+/// move up.
 pub(super) fn shorter_pauses(scenario: &Value) -> Vec<Value> {
+    // Moving two disk losses closer together could break even a correct cluster.
+    if disk_losses(scenario) >= 2 {
+        return Vec::new();
+    }
     let times = steps(scenario).filter_map(|step| nanos(&step["at"]));
     let times = Vec::from_iter(BTreeSet::from_iter(times.chain([0])));
-    let pauses = times.windows(2).filter(|_| disk_losses(scenario) < 2);
+    let pauses = times.windows(2);
     let mut all = Vec::new();
     for (next, pause) in pauses.map(|pair| (pair[1], (pair[1] - pair[0]) / SECOND)) {
         let cuts = BTreeSet::from([pause.saturating_sub(1), pause.saturating_sub(5), pause / 2]);
@@ -233,7 +251,8 @@ fn visit(value: &mut Value, key: &str, change: &mut dyn FnMut(&str, &mut Value))
     }
 }
 
-/// Gives the agents that the scenario names the lowest numbers, so that the others can go.
+/// Renumbers the agents that the scenario refers to from 1, so that the other agents can be
+/// removed.
 pub(super) fn renumber(scenario: &Value) -> Value {
     let number = |value: &Value| value.as_str()?.strip_prefix("agent-")?.parse::<u32>().ok();
     let (mut new, mut named) = (scenario.clone(), BTreeSet::new());
@@ -246,7 +265,8 @@ pub(super) fn renumber(scenario: &Value) -> Value {
     new
 }
 
-/// Removes `every` and `times: 1` together. Without only one of them, a step is invalid or endless.
+/// Removes `every` and `times: 1` together. Removing only one of them would make the step invalid
+/// or endless.
 pub(super) fn without_repeats(scenario: &Value) -> Value {
     let mut new = scenario.clone();
     visit(&mut new, "", &mut |_, value| {
@@ -264,7 +284,10 @@ pub(super) fn inline_files(scenario: &mut Value, directory: &Path) -> Result<(),
     let mut result = Ok(());
     visit(scenario, "", &mut |key, value| {
         let has_files = ["apps", "jobs", "deploy"].contains(&key);
-        let Some(entry) = value.as_object_mut().filter(|_| has_files) else {
+        if !has_files {
+            return;
+        }
+        let Some(entry) = value.as_object_mut() else {
             return;
         };
         let Some(Value::Array(files)) = entry.remove("files") else {
@@ -294,9 +317,14 @@ pub(super) fn inline_files(scenario: &mut Value, directory: &Path) -> Result<(),
 /// Moves the settings of the variants with these names to where they apply, and drops the others.
 pub(super) fn inline_variants(scenario: &Value, active: &[String]) -> Value {
     fn merge(into: &mut Value, from: &Value) {
-        match from.as_object().filter(|_| into.is_object()) {
-            Some(map) => map.iter().for_each(|(key, v)| merge(&mut into[key], v)),
-            None => *into = from.clone(),
+        if into.is_object()
+            && let Some(map) = from.as_object()
+        {
+            for (key, value) in map {
+                merge(&mut into[key], value);
+            }
+        } else {
+            *into = from.clone();
         }
     }
     let mut new = with(scenario, "/variants", None);

@@ -16,12 +16,12 @@ const SEEDS: [u64; 3] = [1, 4, 16];
 /// How many seeds are tried when random faults are replaced by steps.
 const SEEDS_FOR_STEPS: u64 = 48;
 
-/// How far the shrinker is.
+/// The progress of the shrinker.
 #[derive(Clone, Copy, Debug)]
 pub struct Progress {
-    /// The runs so far.
+    /// The number of runs so far.
     pub runs: u64,
-    /// The length of the smallest scenario so far.
+    /// The number of lines in the smallest scenario so far.
     pub lines: usize,
 }
 
@@ -32,9 +32,9 @@ pub struct Shrunk {
     pub text: String,
     /// The seed with which it fails.
     pub seed: u64,
-    /// How many runs it took.
+    /// How many runs the search took.
     pub runs: u64,
-    /// `false` if the limit ended the search.
+    /// `false` if the search stopped at the run limit.
     pub is_complete: bool,
 }
 
@@ -43,17 +43,18 @@ pub struct Shrunk {
 pub struct Cause {
     /// Equal for runs that fail for the same cause.
     pub key: String,
-    /// The failure in words.
+    /// The failure message.
     pub text: String,
-    /// How much work the run was.
+    /// The number of events in the run, as a measure of its cost.
     pub events: u64,
-    /// Whether a correct cluster fails in this way if it is merely too small for its work.
-    pub is_demand: bool,
-    /// Whether something did not happen often enough, as is true in any empty scenario.
+    /// Whether a correct cluster would also fail this way if it were too small for its workload.
+    pub is_expectation: bool,
+    /// Whether the failure is that something did not happen often enough. Any empty scenario fails
+    /// this way.
     pub is_absence: bool,
 }
 
-/// What a seed drew.
+/// The random choices that a seed made.
 #[derive(Clone, Debug, Default)]
 pub struct Drawn {
     /// The names of the variants.
@@ -64,22 +65,42 @@ pub struct Drawn {
     pub other_kinds: Vec<String>,
 }
 
+/// Why a scenario cannot be shrunk.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ShrinkError {
+    /// The scenario, or a file that it refers to, is invalid. Holds the loader's message.
+    #[error("{0}")]
+    InvalidScenario(String),
+    /// The scenario passes with this seed.
+    #[error("seed {0} passes: find one that fails with `run --seeds 1..1000`")]
+    SeedPasses(u64),
+    /// The scenario fails differently after it was parsed and written again.
+    #[error(
+        "the run changes when the scenario is rewritten: put quotes around strings that look like \
+         numbers or `no`"
+    )]
+    ChangedByRewriting,
+    /// The failure, whose message this holds, also occurs in an empty scenario.
+    #[error("an empty scenario also fails with '{0}': nothing to shrink")]
+    EmptyScenarioFails(String),
+}
+
 /// Runs scenarios for the shrinker.
 pub trait Runner {
     /// Reads a scenario for the following calls.
     ///
     /// # Errors
     /// When the scenario is invalid.
-    fn load(&mut self, text: &str) -> Result<(), String>;
+    fn load(&mut self, text: &str) -> Result<(), ShrinkError>;
 
     /// Runs one seed. `None` if it passes.
     fn run(&mut self, seed: u64) -> Option<Cause>;
 
-    /// Runs one seed to find out what it draws.
+    /// Runs one seed and returns its random choices.
     fn drawn(&mut self, seed: u64) -> Drawn;
 
-    /// Called before each run. `false` ends the search.
-    fn go_on(&mut self, progress: &Progress) -> bool;
+    /// Called before each run. Return `false` to stop the search.
+    fn should_continue(&mut self, progress: &Progress) -> bool;
 }
 
 struct Shrinker<'a> {
@@ -88,7 +109,7 @@ struct Shrinker<'a> {
     best: Value,
     seed: u64,
     cause: Cause,
-    /// Whether the cluster must pass without the faults, as the original one does.
+    /// Whether a candidate must pass without its faults, as the original scenario does.
     needs_faults: bool,
     seeds: u64,
     /// How many seeds each rejected scenario was tried with.
@@ -108,20 +129,16 @@ pub fn shrink(
     seed: u64,
     runs_max: u64,
     runner: &mut dyn Runner,
-) -> Result<Shrunk, String> {
+) -> Result<Shrunk, ShrinkError> {
     runner.load(text)?;
-    let passes = || format!("seed {seed} passes: find one that fails with `run --seeds 1..1000`");
-    let cause = runner.run(seed).ok_or_else(passes)?;
-    let mut best = with(&read(text)?, "/seed", None);
-    edits::inline_files(&mut best, directory)?;
+    let cause = runner.run(seed).ok_or(ShrinkError::SeedPasses(seed))?;
+    let scenario = read(text).map_err(ShrinkError::InvalidScenario)?;
+    let mut best = with(&scenario, "/seed", None);
+    edits::inline_files(&mut best, directory).map_err(ShrinkError::InvalidScenario)?;
     let text = yaml::write(&best);
     runner.load(&text)?;
     if runner.run(seed).is_none_or(|again| again.key != cause.key) {
-        return Err(
-            "the run changes when the scenario is written anew: put texts that look like \
-                    numbers or `no` into quotes"
-                .into(),
-        );
+        return Err(ShrinkError::ChangedByRewriting);
     }
     let lines = text.lines().count();
     let mut shrinker = Shrinker {
@@ -137,12 +154,10 @@ pub fn shrink(
         is_over: false,
     };
     let original = shrinker.best.clone();
-    shrinker.needs_faults = shrinker.cause.is_demand && shrinker.passes_calmly(&original, seed);
+    shrinker.needs_faults =
+        shrinker.cause.is_expectation && shrinker.passes_calmly(&original, seed);
     if shrinker.cause.is_absence && !shrinker.needs_faults && !shrinker.is_over {
-        let text = &shrinker.cause.text;
-        return Err(format!(
-            "an empty scenario also fails with '{text}': nothing to shrink"
-        ));
+        return Err(ShrinkError::EmptyScenarioFails(shrinker.cause.text));
     }
     shrinker.search();
     Ok(shrinker.finish())
@@ -172,7 +187,7 @@ impl Shrinker<'_> {
             if self.is_over {
                 return;
             }
-            // A key that was removed has no smaller values, so this ends.
+            // This loop terminates, because a removed key has no smaller values.
             while edits::smaller(&self.best, &place)
                 .into_iter()
                 .any(|new| self.adopt(with(&self.best, &place, new), self.seeds))
@@ -195,7 +210,10 @@ impl Shrinker<'_> {
         let mut size = items(&self.best).map_or(0, |items| items.len() / 2);
         while size > 0 && !self.is_over {
             let mut end = items(&self.best).map_or(0, |items| items.len());
-            while let Some(mut rest) = items(&self.best).filter(|_| end > 0 && !self.is_over) {
+            while end > 0
+                && !self.is_over
+                && let Some(mut rest) = items(&self.best)
+            {
                 let start = end.saturating_sub(size);
                 rest.drain(start..end);
                 end = start;
@@ -238,12 +256,14 @@ impl Shrinker<'_> {
     fn may_run(&mut self) -> bool {
         self.is_over = self.is_over
             || self.progress.runs >= self.runs_max
-            || !self.runner.go_on(&self.progress);
-        self.progress.runs += u64::from(!self.is_over);
+            || !self.runner.should_continue(&self.progress);
+        if !self.is_over {
+            self.progress.runs += 1;
+        }
         !self.is_over
     }
 
-    /// Whether a scenario does not fail for the cause once its steps and faults are taken away.
+    /// Whether the original failure disappears when the scenario's steps and faults are removed.
     fn passes_calmly(&mut self, scenario: &Value, seed: u64) -> bool {
         let calm = with(&with(scenario, "/faults", None), "/random", None);
         let calm = with(&calm, "/operations", None);
@@ -253,7 +273,7 @@ impl Shrinker<'_> {
             && (self.runner.run(seed)).is_none_or(|cause| cause.key != self.cause.key)
     }
 
-    /// Takes a scenario as the best one if it fails for the cause with one of so many seeds.
+    /// Makes `new` the best scenario if it reproduces the failure with one of `seeds` seeds.
     fn adopt(&mut self, new: Value, seeds: u64) -> bool {
         if self.is_over || new == self.best {
             return false;
@@ -272,8 +292,8 @@ impl Shrinker<'_> {
             let Some(cause) = cause.filter(|cause| cause.key == self.cause.key) else {
                 continue;
             };
-            // A default may mean more work than the key that was removed. And without the control,
-            // the cluster would shrink until its work no longer fits.
+            // Removing a key may cause more work, if its default is larger. The control run without
+            // faults keeps the cluster from shrinking until its workload no longer fits.
             let is_larger = cause.events > 2 * self.cause.events + 10_000;
             if is_larger || self.needs_faults && !self.passes_calmly(&new, seed) {
                 self.rejected.insert(text, u64::MAX);

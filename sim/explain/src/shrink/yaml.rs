@@ -29,7 +29,7 @@ const FIRST: [&str; 21] = [
     "nodes",
 ];
 
-/// The text of a scenario.
+/// Formats a scenario as YAML.
 pub(super) fn write(scenario: &Value) -> String {
     let mut text = String::new();
     block(scenario, 0, &mut text);
@@ -84,7 +84,7 @@ fn line(value: &Value) -> String {
     }
 }
 
-/// A text, in quotes unless YAML certainly reads it as this text.
+/// Formats a string, with quotes unless YAML is certain to parse it unchanged.
 fn quoted(text: &str) -> String {
     let is_safe = |c: char| c.is_ascii_alphanumeric() || " _-./=%".contains(c);
     let is_word = ["true", "false", "null", "yes", "no", "on", "off", "y", "n"];

@@ -13,7 +13,7 @@ const NAME_WIDTH_MAX: f64 = 330.0;
 /// A name and its values.
 #[derive(Clone, Debug)]
 pub struct Row {
-    /// Shown at the left.
+    /// The label to the left of the row.
     pub name: String,
     /// The lengths of the bars, or of the parts of the bar. They must not be negative.
     pub values: Vec<f64>,
@@ -24,7 +24,7 @@ pub struct Row {
 pub struct Groups {
     /// The names of the bars in each row. If there are several, the plot has a legend.
     pub kinds: Vec<String>,
-    /// From top to bottom.
+    /// The rows, from top to bottom.
     pub rows: Vec<Row>,
     /// Decimal places of the values that are shown.
     pub decimals: usize,
@@ -35,7 +35,7 @@ pub struct Groups {
 pub struct Stacks {
     /// The names of the parts.
     pub kinds: Vec<String>,
-    /// From top to bottom.
+    /// The rows, from top to bottom.
     pub rows: Vec<Row>,
     /// Decimal places of the values that are shown.
     pub decimals: usize,
@@ -50,9 +50,9 @@ pub struct Stacks {
 pub enum Tone {
     /// Neither good nor bad.
     Neutral,
-    /// Green.
+    /// Good, drawn in green.
     Good,
-    /// Red.
+    /// Bad, drawn in red.
     Bad,
 }
 
@@ -131,7 +131,7 @@ fn frame(plot: &Plot, names: &[(String, RGBColor)], rows: &[Row], look: Look) ->
         true => Axis::counts(values, places),
         false => Axis::round(values, places),
     };
-    sheet.columns(&axis, (top, bottom), &plot.x);
+    sheet.columns(&axis, top, bottom, &plot.x);
     for (index, row) in rows.iter().enumerate() {
         let y = top + index as f64 * row_height;
         if look.narrow {

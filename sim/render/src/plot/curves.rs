@@ -13,7 +13,7 @@ const NAME_WIDTH_MAX: f64 = 220.0;
 /// One line.
 #[derive(Clone, Debug)]
 pub struct Curve {
-    /// Shown at its end.
+    /// The label at the end of the line.
     pub name: String,
     /// The number of the line's colour. A name that appears in several plots should have the same
     /// number in all of them. If there are more numbers than colours, colours are used again with
@@ -83,7 +83,7 @@ impl Curves {
             let text = up.text(value);
             sheet.text(&text, (left - 8.0, y), Side::Right, TEXT, MUTED);
         }
-        sheet.columns(&across, (top, bottom), &plot.x);
+        sheet.columns(&across, top, bottom, &plot.x);
         self.draw_guide(&mut sheet, &across, &up);
         for curve in &self.curves {
             let at = |(x, y): (f64, f64)| (across.at(x), up.at(y));
@@ -106,7 +106,7 @@ impl Curves {
                 dashed: curve.color >= COLORS.len(),
             });
         }
-        self.name(&mut sheet, (&across, &up), widest);
+        self.name(&mut sheet, &across, &up, widest);
         sheet
     }
 
@@ -125,7 +125,7 @@ impl Curves {
         let Some(last) = points.last() else {
             return;
         };
-        // No result is above the reference line, so there is room for its name there.
+        // No result lies above the reference line, so its label fits there.
         sheet.text(
             name,
             (last.0 - 12.0, last.1 + 9.0),
@@ -142,7 +142,7 @@ impl Curves {
     }
 
     /// Writes the name of each line as close to the line's end as the other names allow.
-    fn name(&self, sheet: &mut Sheet, (across, up): (&Axis, &Axis), widest: f64) {
+    fn name(&self, sheet: &mut Sheet, across: &Axis, up: &Axis, widest: f64) {
         let mut ends: Vec<(f64, usize)> = self
             .curves
             .iter()
@@ -152,7 +152,7 @@ impl Curves {
             .collect();
         ends.sort_by(|left, right| left.0.total_cmp(&right.0).then(left.1.cmp(&right.1)));
         let wanted: Vec<f64> = ends.iter().map(|(y, _)| *y).collect();
-        let places = spread(&wanted, NAME_HEIGHT, (up.to, up.from));
+        let places = spread(&wanted, NAME_HEIGHT, up.to, up.from);
         for ((y, index), place) in ends.iter().zip(places) {
             let curve = &self.curves[*index];
             let end = across.to;
@@ -176,12 +176,12 @@ impl Curves {
 
 /// Computes positions for labels, from top to bottom, as close to `wanted` as possible. The
 /// distance between two labels is at least `apart`. All labels are between `top` and `bottom` if
-/// there is room.
-fn spread(wanted: &[f64], apart: f64, (top, bottom): (f64, f64)) -> Vec<f64> {
+/// they fit.
+fn spread(wanted: &[f64], apart: f64, top: f64, bottom: f64) -> Vec<f64> {
     /// Labels that are next to each other without a gap, and are moved together.
     struct Block {
-        /// Each label wants the block to begin at a certain position. This is the sum of these
-        /// positions.
+        /// The sum, over the block's labels, of the block position that would be ideal for each
+        /// label.
         sum: f64,
         count: usize,
     }
@@ -219,11 +219,11 @@ mod tests {
 
     #[test]
     fn labels_keep_apart_and_inside() {
-        assert_eq!(spread(&[10.0, 50.0], 5.0, (0.0, 100.0)), [10.0, 50.0]);
-        assert_eq!(spread(&[10.0, 10.0], 4.0, (0.0, 100.0)), [8.0, 12.0]);
-        let places = spread(&[98.0, 99.0, 99.5], 10.0, (0.0, 100.0));
+        assert_eq!(spread(&[10.0, 50.0], 5.0, 0.0, 100.0), [10.0, 50.0]);
+        assert_eq!(spread(&[10.0, 10.0], 4.0, 0.0, 100.0), [8.0, 12.0]);
+        let places = spread(&[98.0, 99.0, 99.5], 10.0, 0.0, 100.0);
         assert_eq!(places, [80.0, 90.0, 100.0]);
-        let places = spread(&[0.0, 1.0, 12.0], 10.0, (0.0, 100.0));
+        let places = spread(&[0.0, 1.0, 12.0], 10.0, 0.0, 100.0);
         assert_eq!(places, [0.0, 10.0, 20.0]);
     }
 

@@ -1,4 +1,5 @@
-//! Dashed lines. Those of `plotters` call `hypotf`, for which the binary would need glibc 2.35.
+//! Draws dashed lines. The implementation in `plotters` calls `hypotf`, which would make the binary
+//! require glibc 2.35.
 
 /// The lengths of a dash, and of a dash with its gap, in pixels.
 const DASH: f64 = 14.0;
@@ -25,7 +26,9 @@ pub(super) fn dashes(points: &[(i32, i32)]) -> Vec<Vec<(i32, i32)>> {
             if from >= start {
                 dashes.push(vec![at(from)]);
             }
-            if let Some(dash) = dashes.last_mut().filter(|_| from + DASH > start) {
+            if from + DASH > start
+                && let Some(dash) = dashes.last_mut()
+            {
                 dash.push(at(from + DASH));
             }
             from += PERIOD;

@@ -68,12 +68,7 @@ impl Heat {
             let middle = y + row_height / 2.0;
             let short = shortened(name, TEXT, widest + 1.0);
             sheet.text(&short, (left - 8.0, middle), Side::Right, TEXT, INK);
-            self.row(
-                &mut sheet,
-                (name, cells),
-                (left, y),
-                (wide, row_height - 2.0),
-            );
+            self.row(&mut sheet, name, cells, (left, y), (wide, row_height - 2.0));
         }
         if self.is_wide() {
             for (index, name) in self.columns.iter().enumerate() {
@@ -96,10 +91,13 @@ impl Heat {
     fn row(
         &self,
         sheet: &mut Sheet,
-        (name, cells): (&str, &[Option<f64>]),
-        (left, top): (f64, f64),
-        (wide, high): (f64, f64),
+        name: &str,
+        cells: &[Option<f64>],
+        corner: (f64, f64),
+        cell_size: (f64, f64),
     ) {
+        let (left, top) = corner;
+        let (wide, high) = cell_size;
         let colors: Vec<RGBColor> = cells.iter().map(|c| c.map_or(NOTHING, color)).collect();
         let gap = if self.is_wide() { 2.0 } else { 0.0 };
         let mut begin = 0;

@@ -117,7 +117,7 @@ impl Plot {
             Rectangle::new(corners, color.filled())
         }))?;
         chart.draw_series(bars.iter().enumerate().map(|(index, (_, value))| {
-            // Write the value to the right of the bar, or inside the bar if there is no room.
+            // Write the value to the right of the bar, or inside the bar if it does not fit there.
             let far = (value / x.0).ln() > 0.92 * (x.1 / x.0).ln();
             let (at, color) = if far {
                 (x.0 * 1.05, &WHITE)
@@ -153,7 +153,9 @@ fn emptiest_corner(series: &[Series], x: (f64, f64), y: (f64, f64)) -> SeriesLab
             let top = up > 1.0 - COVERED.1;
             let corners = [left && top, right && top, left && bottom, right && bottom];
             for (crowd, is_in) in crowds.iter_mut().zip(corners) {
-                *crowd += u32::from(is_in);
+                if is_in {
+                    *crowd += 1;
+                }
             }
         }
     }

@@ -25,7 +25,7 @@ const SCALE: f64 = 2.0;
 pub(super) const INK: RGBColor = RGBColor(31, 31, 31);
 /// The colour of less important text and lines, such as the labels of axes.
 pub(super) const MUTED: RGBColor = RGBColor(95, 95, 95);
-/// Grids.
+/// The colour of grid lines.
 pub(super) const GRID: RGBColor = RGBColor(222, 222, 222);
 /// The colour of text inside dark bars and cells. Unlike [`INK`], it stays the same in dark mode.
 pub(super) const ON_DARK: RGBColor = RGBColor(254, 254, 254);
@@ -38,7 +38,7 @@ pub(super) const TEXT: f64 = 15.0;
 /// The size of text inside bars.
 pub(super) const SMALL: f64 = 13.5;
 
-/// Which side of a text is at the text's position.
+/// The horizontal alignment of a label, relative to its position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Side {
     Left,
@@ -46,7 +46,7 @@ pub(super) enum Side {
     Right,
 }
 
-/// One thing that is drawn.
+/// A drawing primitive.
 #[derive(Clone, Debug)]
 pub(super) enum Mark {
     Line {
@@ -79,7 +79,7 @@ pub(super) enum Mark {
     },
 }
 
-/// A plot's marks.
+/// The drawing primitives of one plot.
 #[derive(Clone, Debug)]
 pub(super) struct Sheet {
     pub(super) width: f64,
@@ -88,7 +88,7 @@ pub(super) struct Sheet {
     tips: Vec<Tip>,
 }
 
-/// A text that a page shows while the pointer is over the area between these two corners.
+/// A tooltip for the rectangle between two corners.
 #[derive(Clone, Debug)]
 struct Tip {
     from: (f64, f64),
@@ -105,7 +105,7 @@ pub(super) fn register_fonts() {
     });
 }
 
-/// The width of a text, in units of the layout.
+/// The width of `text`, in layout units.
 pub(super) fn width_of(text: &str, size: f64) -> f64 {
     register_fonts();
     let size = size * SCALE;
@@ -138,7 +138,7 @@ fn lines(text: &str, size: f64, width: f64) -> Vec<String> {
     for word in text.split_whitespace() {
         let longer = lines.last().map(|line| format!("{line} {word}"));
         match longer.filter(|line| width_of(line, size) <= width) {
-            Some(line) => *lines.last_mut().expect("there is one") = line,
+            Some(line) => *lines.last_mut().expect("the list is not empty") = line,
             None => lines.push(shortened(word, size, width)),
         }
     }
@@ -257,14 +257,14 @@ impl Sheet {
     }
 
     /// Draws a vertical line for each tick of a horizontal axis, with the value below it.
-    pub(super) fn columns(&mut self, axis: &Axis, (top, bottom): (f64, f64), name: &str) {
+    pub(super) fn columns(&mut self, axis: &Axis, top: f64, bottom: f64, name: &str) {
         let mut free_from = f64::NEG_INFINITY;
         for value in axis.ticks() {
             let x = axis.at(value);
             self.line((x, top), (x, bottom), GRID, 1.0);
             let text = axis.text(value);
             let half = width_of(&text, TEXT) / 2.0;
-            // On a narrow plot, there is not enough room for all values, so some are left out.
+            // On a narrow plot, not all values fit, so some are left out.
             if x - half > free_from {
                 self.text(&text, (x, bottom + 13.0), Side::Middle, TEXT, MUTED);
                 free_from = x + half + 6.0;
@@ -362,7 +362,8 @@ impl Axis {
     }
 
     /// An axis for counts, on which only whole numbers are marked.
-    pub(super) fn counts((low, high): (f64, f64), places: (f64, f64)) -> Axis {
+    pub(super) fn counts(values: (f64, f64), places: (f64, f64)) -> Axis {
+        let (low, high) = values;
         let low = if low == high {
             (low - 1.0).max(0.0)
         } else {
@@ -371,7 +372,9 @@ impl Axis {
         Axis::with_steps((low, high), places, 1.0)
     }
 
-    fn with_steps((low, high): (f64, f64), (from, to): (f64, f64), step_min: f64) -> Axis {
+    fn with_steps(values: (f64, f64), places: (f64, f64), step_min: f64) -> Axis {
+        let (low, high) = values;
+        let (from, to) = places;
         let high = if high > low { high } else { low + 1.0 };
         let step = step((high - low) / 5.0).max(step_min);
         Axis {
@@ -420,7 +423,7 @@ fn step(least: f64) -> f64 {
 pub(super) mod tests {
     use super::*;
 
-    /// Panics if a text is partly outside of the sheet, or overlaps another text.
+    /// Panics if a label extends beyond the sheet, or overlaps another label.
     pub(in super::super) fn check(sheet: &Sheet) {
         let mut boxes: Vec<(&str, [f64; 4])> = Vec::new();
         for mark in &sheet.marks {

@@ -7,7 +7,7 @@ use super::{COLORS, Plot};
 /// The distributions of several groups of values, one in each row.
 #[derive(Clone, Debug)]
 pub struct Spread {
-    /// From top to bottom.
+    /// The rows, from top to bottom.
     pub rows: Vec<Spreading>,
     /// The name of the percentile that is marked: `p90`.
     pub percentile: String,
@@ -16,7 +16,7 @@ pub struct Spread {
 /// The values of one row, and its name.
 #[derive(Clone, Debug)]
 pub struct Spreading {
-    /// Shown at the left.
+    /// The label to the left of the row.
     pub name: String,
     /// All values.
     pub values: Vec<f64>,
@@ -24,7 +24,7 @@ pub struct Spreading {
     pub median: f64,
     /// The value of the percentile that is marked.
     pub high: f64,
-    /// Shown at the right.
+    /// The annotation to the right of the row.
     pub note: String,
 }
 
@@ -56,7 +56,7 @@ impl Spread {
             true => Axis::counts((low, high), (left, right)),
             false => Axis::round((low, high), (left, right)),
         };
-        sheet.columns(&axis, (top, bottom), &plot.x);
+        sheet.columns(&axis, top, bottom, &plot.x);
         for (index, row) in self.rows.iter().enumerate() {
             let y = top + (index as f64 + 0.5) * ROW;
             let name = shortened(&row.name, TEXT, names + 1.0);

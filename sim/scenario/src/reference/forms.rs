@@ -1,4 +1,4 @@
-//! The schemas of the types whose readers are written by hand.
+//! JSON schemas for the types that implement `Deserialize` by hand.
 
 use crate::entry::{StepEntry, When};
 use crate::masters::MastersEntry;
@@ -41,7 +41,7 @@ macro_rules! written_as {
 written_as!(Step => StepEntry, MastersStep => MastersEntry);
 written_as!(OperatorStep => OperatorEntry, Partition => PartitionEntry);
 
-// The schema has the default of a key only if its type can be written.
+// The schema includes the default of a key only if its type implements `Serialize`.
 impl Serialize for Span {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(&show_duration(self.0))
@@ -54,10 +54,10 @@ impl Serialize for Agents {
     }
 }
 
-/// Stands for `at_most` and `at_least`.
+/// A placeholder type for the schema of `at_most` and `at_least`.
 pub(crate) struct Counts;
 
-/// Stands for `agent_order`.
+/// A placeholder type for the schema of `agent_order`.
 pub(crate) struct Order;
 
 /// One of these names, alone or as the only key of a map.
@@ -80,12 +80,12 @@ form!(Span as "Duration", |_| {
 });
 
 form!(SpanRange as "Range", |types| {
-    "description": "One duration, or the shortest and the longest one, such as `[5s, 10s]`.",
+    "description": "One duration, or a minimum and a maximum, such as `[5s, 10s]`.",
     "anyOf": [types.subschema_for::<Span>(), types.subschema_for::<(Span, Span)>()],
 });
 
 form!(Chance as "Probability", |_| {
-    "description": "A share, such as `0.01` or `1%`.",
+    "description": "A fraction, such as `0.01` or `1%`.",
     "anyOf": [
         { "type": "number", "minimum": 0, "maximum": 1 },
         { "type": "string", "pattern": "% *$" },
@@ -98,12 +98,12 @@ form!(Target as "Target", |types| {
 });
 
 form!(Settings as "Changes", |_| {
-    "description": "Settings by their names. The error for an unknown one lists them.",
+    "description": "Settings by name. The error for an unknown setting lists the valid ones.",
     "type": "object",
 });
 
 form!(Agents as "Agents", |types| {
-    "description": "A number of agents that are alike, or groups of them.",
+    "description": "A number of identical agents, or a list of agent groups.",
     "anyOf": [{ "type": "integer", "minimum": 0 }, types.subschema_for::<Vec<AgentGroup>>()],
 });
 
@@ -113,18 +113,18 @@ form!(Order as "AgentOrder", |_| {
 });
 
 form!(When as "Occurrence", |types| {
-    "description": "What has happened, and how often. With a number, `task-running` counts the \
+    "description": "An event, with an optional count. With a count, `task-running` refers to the \
                     tasks that run at the same time.",
     "anyOf": named(OCCURRENCES, &types.subschema_for::<u64>()),
 });
 
 form!(Eventually as "Goal", |types| {
-    "description": "What the cluster must reach, if needed with a time limit of its own.",
+    "description": "A goal that the cluster must reach, optionally with its own time limit.",
     "anyOf": named(GOALS, &types.subschema_for::<Within>()),
 });
 
 form!(Counts as "Counts", |types| {
-    "description": "Bounds on what happened in the whole run.",
+    "description": "Bounds on the counters of the whole run.",
     "type": "object",
     "properties": Value::from_iter(COUNTS.iter().map(|name| {
         let mut forms = vec![types.subschema_for::<u64>()];

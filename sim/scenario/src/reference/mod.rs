@@ -1,4 +1,5 @@
-//! Makes `schema.json` and `sim/docs/keys.md` from the types of this package and their comments.
+//! Generates `schema.json` and `sim/docs/keys.md` from the types of this package and their doc
+//! comments.
 
 pub(crate) mod forms;
 mod page;
@@ -41,8 +42,21 @@ fn schema() -> Value {
     let latencies = types["Latency"]["oneOf"].as_array_mut().unwrap();
     latencies.push(constant);
     add_settings(types);
+    add_aliases(types);
     tidy(&mut schema);
     schema
+}
+
+/// Adds the `serde` aliases, which `schemars` omits, so that editors accept them.
+fn add_aliases(types: &mut Value) {
+    let keys = &mut types["Expect"]["properties"];
+    keys["must_be_ready"] = keys["serving"].clone();
+    keys["must_be_ready"]["description"] = "An alias of `serving`.".into();
+    let releases = types["Release"]["oneOf"].as_array_mut().unwrap();
+    for (alias, name) in [("current", "present"), ("previous", "former")] {
+        let description = format!("An alias of `{name}`.");
+        releases.push(json!({ "type": "string", "const": alias, "description": description }));
+    }
 }
 
 /// The comment of the variant or field that stands for `key`.
@@ -67,7 +81,7 @@ fn comment_of(key: &str, source: &str) -> String {
     panic!("the key `{key}` needs a comment");
 }
 
-/// Names the settings of the core, where the type of a key only says that it takes settings.
+/// Adds the core's settings to the schema, for the keys whose Rust type is the untyped `Settings`.
 fn add_settings(types: &mut Value) {
     let id = MasterId(1);
     let address = format!("{id}:5050");

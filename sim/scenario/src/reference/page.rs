@@ -1,15 +1,15 @@
-//! The schema as a page for people.
+//! Renders the schema as a Markdown reference page.
 
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
-const HEAD: &str = "# The keys of a scenario
+const HEAD: &str = "# Scenario keys
 
 <!-- Written by the test in sim/scenario/src/reference. -->
 
-[Replaying failures](../README.md) explains scenarios. For completion and checks in an editor, run
-`tepui sim schema > scenario.schema.json`, and begin each scenario with this line:
+[Your first simulation](../README.md) explains scenarios. For completion and validation in an
+editor, run `tepui sim schema > scenario.schema.json`, and start each scenario with this line:
 
 ```yaml
 # yaml-language-server: $schema=scenario.schema.json
@@ -32,7 +32,7 @@ pub fn of(schema: &Value) -> String {
 
 struct Page {
     text: String,
-    /// The types that the present section links to for the first time.
+    /// The types that the current section links to for the first time.
     open: Vec<String>,
     seen: BTreeSet<String>,
 }
@@ -76,7 +76,7 @@ impl Page {
         }
     }
 
-    /// A row for each key, and for each word that may stand alone.
+    /// Adds a row for each key, and for each enumerated value.
     fn rows(&mut self, schema: &Value, rows: &mut Vec<String>) {
         let row = |key: &str, form: &str, meaning: &Value| {
             let meaning = meaning
@@ -91,7 +91,7 @@ impl Page {
         let keys = schema["properties"].as_object();
         for (key, value) in keys.into_iter().flatten() {
             let mut form = self.form(value);
-            // The only key of a choice is explained by the choice.
+            // If a variant has a single key, the variant's description documents that key.
             let meaning = value.get("description").unwrap_or(&schema["description"]);
             if let Some(default) = value.get("default").filter(|one| !one.is_null()) {
                 let _ = write!(form, "; default `{default}`");
@@ -125,7 +125,7 @@ impl Page {
         }
     }
 
-    /// What a value looks like, in a few words.
+    /// A short description of a value's type.
     fn form(&mut self, schema: &Value) -> String {
         if let Some((_, name)) = schema["$ref"].as_str().and_then(|to| to.rsplit_once('/')) {
             if self.seen.insert(name.into()) {
@@ -152,7 +152,7 @@ impl Page {
             }
             (Some("array"), item) => format!("list of {}", self.form(item)),
             (Some("object"), _) => self.map(schema),
-            (Some("string"), _) => "text".into(),
+            (Some("string"), _) => "string".into(),
             (Some("boolean"), _) => "`true` or `false`".into(),
             (Some(kind), _) => kind.into(),
             (None, _) => "any value".into(),

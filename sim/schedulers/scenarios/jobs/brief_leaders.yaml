@@ -1,5 +1,5 @@
-# A launch is lost, and then no instance leads for a whole second. Each one must learn of the loss
-# with its first question, or the job waits for that launch until its window has ended.
+# A launch is lost, and then no instance leads for a whole second. Each leader must detect the loss
+# with its first reconciliation, or the job waits for that launch until its window has closed.
 cluster: { masters: 3, agents: 2 }
 workload:
   - replicated:

@@ -1,4 +1,4 @@
-# The hosts, jobs and demands of jepsen.yaml at a small part of its cost, for many seeds. The idle
+# The hosts, jobs and assertions of jepsen.yaml at a fraction of its cost, for many seeds. The idle
 # time is left out, agents are unreachable after 20 s, and the masters send fewer heartbeats.
 cluster:
   masters: 3

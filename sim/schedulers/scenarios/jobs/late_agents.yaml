@@ -1,5 +1,6 @@
-# Launches are lost on their way to the agents, which return long after a change of master. The
-# master must answer then: the scheduler's next question comes too late for the next window.
+# Launches are lost on their way to the agents, which return long after a master failover. The
+# master must report the loss then, because the scheduler's next reconciliation would be too late
+# for the next window.
 cluster: { masters: 3, agents: 2 }
 workload:
   - replicated:

@@ -1,4 +1,4 @@
-# If the leading instance falls silent, the next one answers within four seconds.
+# If the leading instance stops responding, the next one responds within four seconds.
 cluster: { masters: 3, agents: 3 }
 workload:
   - replicated: { logic: ledger, settings: { every: 20ms, burst: 2, pause_max: 4s } }

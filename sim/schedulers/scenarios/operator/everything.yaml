@@ -1,6 +1,6 @@
-# One operator deploys, scales, destroys, moves and restores apps with and without volumes. Between
-# these orders, the operator drains, loses and marks hosts gone, tears the framework down, and
-# returns to a backup. Random faults happen all the time.
+# One operator deploys, scales, destroys, moves and restores apps with and without volumes. In
+# between, the operator drains hosts, loses them and marks them gone, tears the framework down, and
+# restores a backup. Random faults happen all the time.
 cluster:
   masters: 1
   agents: [{ count: 3, resources: "cpus:32;mem:8192;disk:2000;ports:[31000-32000]" }]

@@ -1,5 +1,5 @@
-# Users guard upgrades, scale by load, move tasks, and resize, remove and take back volumes, of apps
-# and of pods, under random faults. The runs are small and short, so that many seeds are cheap.
+# Users use canaries, deadlines and autoscaling, move tasks, and resize, remove and recover volumes
+# of apps and pods, under random faults. The runs are small and short, so that many seeds are cheap.
 cluster:
   masters: 1
   agents: [{ count: 2, resources: "cpus:16;mem:65536;disk:420;ports:[31000-32000]" }]

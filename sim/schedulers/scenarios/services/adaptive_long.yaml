@@ -1,5 +1,5 @@
-# As `adaptive`, with time for reports to become stale, and for kept volumes to expire or give way.
-# Two large volumes fill the only disk.
+# Like `adaptive`, but long enough for reports to become stale, and for kept volumes to expire or be
+# reclaimed. Two large volumes fill the only disk.
 cluster:
   masters: 1
   agents:

@@ -1,4 +1,4 @@
-# Each seed makes every experiment once, with drawn settings, times and failovers. The experiments
+# Each seed runs every experiment once, with random settings, times and failovers. The experiments
 # bring their own agents and clocks, so the run of this cluster is as short as possible.
 cluster:
   masters: 1

@@ -1,5 +1,5 @@
-# A whole rack is taken down for good. The apps settle once their users have wiped the volumes there,
-# and have scaled down what no longer fits.
+# A whole rack is taken down permanently. The apps converge once their users have wiped the volumes
+# there, and have scaled down what no longer fits.
 cluster:
   masters: 1
   agents:

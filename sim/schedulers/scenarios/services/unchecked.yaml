@@ -1,5 +1,6 @@
-# No app has a health check, and some builds die 0.3 s after their start. The tasks that work must
-# stay until their successors have run for a while. Users change less, so that upgrades can end.
+# No app has a health check, and some builds die 0.3 s after their start. The working tasks must
+# stay until their replacements have run for a while. Users make fewer changes, so that rolling
+# updates can finish.
 cluster:
   masters: 1
   agents:

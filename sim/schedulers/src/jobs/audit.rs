@@ -12,19 +12,19 @@ use tepui_jobs::{
 const RESULTS: &str = "jobs.one-result-each";
 const TRUE: &str = "jobs.results-are-true";
 
-/// When an audit takes place.
+/// The circumstances under which an audit takes place.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Moment {
-    /// By the leader's clock.
+    /// The current time on the leader's clock.
     pub(super) now: i64,
-    /// Whether all clocks of leaders have been right so far.
+    /// Whether the clocks of all leaders have been correct so far.
     pub(super) are_clocks_right: bool,
     /// Whether the cluster has been free of faults for a while.
     pub(super) is_quiet: bool,
 }
 
 impl Model {
-    /// `status` must show only what is stored.
+    /// Audits the job's stored status against this model. `status` must contain only stored state.
     pub(super) fn audit(&self, status: Option<&JobStatus>, at: Moment) -> Result<(), Broken> {
         let name = &self.job.name;
         let is_right = status.map_or(!self.exists(), |_| !self.is_deleted);
@@ -48,7 +48,7 @@ impl Model {
         self.audit_due_times(status, at)?;
         for record in status.history() {
             self.audit_record(record)?;
-            self.audit_patience(record)?;
+            self.audit_epsilon(record)?;
             if at.are_clocks_right {
                 self.audit_time_limits(record)?;
                 self.check_launch_times(record.due.0, &record.attempts)?;
@@ -59,7 +59,8 @@ impl Model {
         self.audit_counts(status)
     }
 
-    /// Results, open runs and the rest of the schedule cover each scheduled time exactly once.
+    /// Checks that results, open runs and the remaining schedule cover each scheduled time exactly
+    /// once.
     fn audit_due_times(&self, status: &JobStatus, at: Moment) -> Result<(), Broken> {
         let (Some(series), name) = (self.series, &self.job.name) else {
             return Ok(());
@@ -117,7 +118,7 @@ impl Model {
             },
         )?;
         // A job that catches up may be behind while it is busy.
-        let is_busy = !status.runs().is_empty() || self.is_in_doubt;
+        let is_busy = !status.runs().is_empty() || self.has_uncertain_launch;
         let may_wait = self.job.catch_up != CatchUp::Never && is_busy;
         let is_overdue = shown.0.is_some_and(|due| self.window_end(due) < at.now);
         let must_be_current = at.is_quiet && !may_wait;
@@ -157,7 +158,7 @@ impl Model {
             }
             Outcome::Skipped(Skipped::Disabled) => self.was_disabled && endings.is_empty(),
             Outcome::Skipped(Skipped::Cancelled) => self.kills.0 > 0 && endings.is_empty(),
-            // A job that catches up with all scheduled times never gives one up.
+            // A job that catches up on all scheduled times never skips or misses one.
             Outcome::Missed(_) | Outcome::Skipped(_) => {
                 job.catch_up != CatchUp::All && endings.is_empty()
             }
@@ -176,15 +177,17 @@ impl Model {
         )
     }
 
-    /// No scheduled time is given up, or counts as late, before its epsilon has passed.
-    fn audit_patience(&self, record: &Record) -> Result<(), Broken> {
+    /// Checks that no scheduled time is given up, or counted as late, before its epsilon has
+    /// passed.
+    fn audit_epsilon(&self, record: &Record) -> Result<(), Broken> {
         let is_given_up = matches!(
             record.outcome,
             Outcome::Missed(_)
                 | Outcome::Skipped(Skipped::StillRunning | Skipped::Unreachable | Skipped::Past)
         );
         let last = record.last_due.0;
-        // With `One`, a scheduled time is given up only for a later one that is late too.
+        // With `CatchUp::One`, a scheduled time is given up only in favour of a later one that is
+        // also late.
         let decisive = match self.job.catch_up {
             CatchUp::One => self
                 .index_of(last)
@@ -241,7 +244,7 @@ impl Model {
         })
     }
 
-    /// Whether a finished attempt describes its process.
+    /// Whether a finished attempt matches what its process really did.
     fn is_true(&self, due: i64, attempt: &Attempt) -> bool {
         let mut starts = self.starts_of(due).iter();
         let start = starts.find(|start| start.task_id == attempt.task_id);
@@ -258,7 +261,7 @@ impl Model {
         }
     }
 
-    /// Each process that ran is an attempt of a stored run.
+    /// Checks that each process that ran is an attempt of a stored run.
     fn audit_processes(&self, status: &JobStatus) -> Result<(), Broken> {
         let open = status.runs().iter().flat_map(|run: &Run| &run.attempts);
         let ended = status.history().flat_map(|record| &record.attempts);
@@ -304,7 +307,7 @@ impl Model {
     }
 }
 
-/// Merged records keep only the latest details of a reason.
+/// Compares two outcomes, ignoring details, because merged records keep only the latest details.
 fn is_alike(one: &Outcome, other: &Outcome) -> bool {
     match (one, other) {
         (Outcome::Missed(one), Outcome::Missed(other)) => discriminant(one) == discriminant(other),

@@ -1,4 +1,4 @@
-//! Many jobs, of which many are due in the same second.
+//! A workload of many jobs, a large number of which are due in the same second.
 
 use super::model::read_id;
 use super::series::{HOUR, KOLKATA, Period, Series};
@@ -15,16 +15,16 @@ use tepui_workload::Constraint;
 const BATCH: usize = 10_000;
 const RETRY: Duration = Duration::from_millis(200);
 
-/// What a scenario may set.
+/// The settings that a scenario can change.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Settings {
     /// How many jobs exist.
     jobs: usize,
-    /// How many of them are due at once. The others are due hours later.
+    /// How many jobs are due at once. The others are due hours later.
     due: usize,
-    /// When they are due, since the start of the run.
+    /// When the burst is due, counted from the start of the run.
     at: Duration,
-    /// How late the last of them may start.
+    /// The maximum delay until the last job of the burst starts.
     within: Duration,
     /// How many of the jobs have a pattern of their own as a constraint, which all agents match.
     patterns: usize,
@@ -118,7 +118,8 @@ impl Users for Burst {
         if self.started.len() == self.settings.due {
             let late = late.unwrap_or_default();
             cx.note(|| format!("the last job of the burst starts {late:?} late"));
-            // Probes are the only figures of users that reach the JSON, and they count by one.
+            // Report the delay as a probe count, because probes are the only user metrics in the
+            // JSON output, and they only count up by one.
             for _ in 0..late.as_millis() {
                 cx.probe("jobs.burst-late-ms");
             }

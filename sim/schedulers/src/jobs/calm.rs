@@ -1,4 +1,5 @@
-//! Never missed: finds the calm periods of each job, and judges each window when it has ended.
+//! Checks that no run is missed: finds the fault-free (calm) periods of each job, and checks each
+//! start window after it has closed.
 
 use super::cluster::Cluster;
 use super::model::{Change, Model};
@@ -12,7 +13,7 @@ const MISSED: &str = "jobs.no-run-is-missed";
 /// Without faults, an open run makes progress within this time. It exceeds all retry delays.
 const PROGRESS_WITHIN: i64 = 25_000;
 
-/// What is demanded of scheduled times.
+/// How strictly scheduled times are checked.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Demand {
     /// Whether the time that elections and registrations take counts as calm.
@@ -29,10 +30,13 @@ impl Model {
         demand: Demand,
     ) -> Result<(), Broken> {
         self.settle_launches(cx, cluster);
-        let doubt = self.launch_in_doubt(cx, cluster).map(|one| one.is_blind);
-        self.is_in_doubt = doubt.is_some();
-        self.was_blind = doubt.unwrap_or(self.was_blind);
-        let Some(series) = self.series.filter(|_| !self.is_deleted) else {
+        let uncertain_is_blind = self.uncertain_launch(cx, cluster).map(|one| one.is_blind);
+        self.has_uncertain_launch = uncertain_is_blind.is_some();
+        self.was_blind = uncertain_is_blind.unwrap_or(self.was_blind);
+        if self.is_deleted {
+            return Ok(());
+        }
+        let Some(series) = self.series else {
             return Ok(());
         };
         let is_switching = matches!(self.pending, Some(Change::Switch | Change::Delete));
@@ -44,7 +48,7 @@ impl Model {
             true => cluster.has_agent,
             false => !self.fits_nowhere && cluster.usable_hosts(0).any(suits),
         };
-        let is_calm = has_agent && !self.is_in_doubt && !self.is_held_up(cx);
+        let is_calm = has_agent && !self.has_uncertain_launch && !self.is_held_up(cx);
         self.calm.sample(cluster.now, is_calm);
         while let Some(due) = series.nth(self.judged) {
             // Only a leader shows whether an attempt has failed before its process started.
@@ -63,12 +67,12 @@ impl Model {
         cx.leader()?.job(self.job.name.as_str()).map(|one| &**one)
     }
 
-    /// Whether an earlier run is going. That includes the wait for a retry, whose length
-    /// [`Self::check_progress`] limits.
+    /// Whether an earlier run is still in progress. That includes the wait for a retry, whose
+    /// length [`Self::check_progress`] limits.
     fn is_held_up(&self, cx: &Context<'_>) -> bool {
         let runs = self.status(cx).map_or(&[][..], JobStatus::runs);
         let is_going = self.running > 0
-            || self.former_processes(cx).next().is_some()
+            || self.previous_processes(cx).next().is_some()
             || runs.iter().any(|run| run.failures > 0);
         // Runs that catch up go one at a time, even for concurrent jobs.
         let is_behind = runs.iter().any(|run| run.cause == Cause::CatchUp);
@@ -95,7 +99,10 @@ impl Model {
             Some(_) if self.was_blind => "jobs.not-started-after-blind-launch",
             Some(_) => "jobs.not-started-while-held-up",
         });
-        let Some((from, to)) = self.calm.calm_in(due, end).filter(|_| !has_failed) else {
+        if has_failed {
+            return Ok(());
+        }
+        let Some((from, to)) = self.calm.calm_in(due, end) else {
             return Ok(());
         };
         let (name, [due, end, from, to]) = (&self.job.name, [due, end, from, to].map(time));
@@ -106,11 +113,15 @@ impl Model {
         ))
     }
 
-    /// Jepsen's own demand: a scheduled time has one start, within its window, and its process is
-    /// not ended early. Unless `must_start` is set, it may also have none.
+    /// The assertion of Jepsen's Chronos test: each scheduled time has exactly one start, within
+    /// its window, and its process is not killed early. Unless `must_start` is set, it may also
+    /// have no start.
     pub(super) fn check_once(&self, must_start: bool) -> Result<(), Broken> {
+        if !self.exists() {
+            return Ok(());
+        }
         let times = (0..self.judged).filter_map(|index| self.series?.nth(index));
-        for due in times.filter(|_| self.exists()) {
+        for due in times {
             let starts = self.starts_of(due);
             let is_once = matches!(starts, [only] if only.at <= self.window_end(due)
                 && only.end.is_none_or(|(_, status)| status == Some(0)));
@@ -131,8 +142,8 @@ impl Model {
             return Ok(());
         };
         let since = due.max(self.last_activity);
-        let is_idle = self.running == 0 && self.former_processes(cx).next().is_none();
-        let is_free = is_idle && !self.fits_nowhere && !self.is_in_doubt;
+        let is_idle = self.running == 0 && self.previous_processes(cx).next().is_none();
+        let is_free = is_idle && !self.fits_nowhere && !self.has_uncertain_launch;
         let is_stuck = is_free && cx.wall().0 - since > PROGRESS_WITHIN;
         require(!is_stuck, "jobs.no-run-is-stuck", || {
             let name = &self.job.name;

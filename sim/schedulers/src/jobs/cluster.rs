@@ -1,12 +1,12 @@
-//! What the cluster has really allowed a scheduler to do: which agents it could use, and when.
+//! Tracks what the cluster really allowed a scheduler to do: which agents were usable, and when.
 
 use super::Context;
 use std::collections::BTreeMap;
 use tepui_core::ids::AgentId;
 
-/// How long a window must be calm.
+/// How long a start window must be free of faults for its run to be required, in milliseconds.
 const CALM: i64 = 10_000;
-/// An agent that is usable for a shorter time may have answered no ping in it.
+/// An agent that is usable for less than this many milliseconds may not have answered any ping.
 const RETURN_MIN: i64 = 5_000;
 
 /// The periods in which a condition has held in all samples, oldest first.
@@ -26,12 +26,12 @@ impl Periods {
         self.is_open = holds;
     }
 
-    /// The condition was false between two samples.
+    /// Records that the condition was false between two samples.
     pub(super) fn interrupt(&mut self) {
         self.is_open = false;
     }
 
-    /// A period that covers 10 s of the window.
+    /// Finds a period that covers at least 10 s of the window.
     pub(super) fn calm_in(&self, from: i64, to: i64) -> Option<(i64, i64)> {
         let mut all = self.all.iter().copied();
         all.find(|(start, end)| to.min(*end) - from.max(*start) >= CALM)
@@ -41,11 +41,11 @@ impl Periods {
 #[derive(Debug)]
 struct Agent {
     hostname: String,
-    /// Since when it has been usable, if it is.
+    /// Since when the agent has been usable, if it is.
     usable_since: Option<i64>,
-    /// Since when it has not been usable for long enough to answer a ping.
+    /// Since when the agent has not been usable for long enough to answer a ping.
     away_since: Option<i64>,
-    /// The latest time at which a master may have marked it as unreachable.
+    /// The latest time at which a master may have marked the agent as unreachable.
     maybe_unreachable: i64,
 }
 
@@ -57,12 +57,13 @@ pub(super) struct Cluster {
     /// Whether there is an agent that no fault separates from a majority of the masters and an
     /// instance. It need not have found the leader yet.
     pub(super) has_agent: bool,
-    /// When there was such an agent.
+    /// The periods in which `has_agent` was true.
     pub(super) had_agent: Periods,
 }
 
 impl Cluster {
-    /// No master marks an agent as unreachable before it was away for `agent_timeout`.
+    /// Samples the cluster. Assumes that no master marks an agent as unreachable before it was away
+    /// for `agent_timeout`.
     pub(super) fn sample(&mut self, cx: &Context<'_>, agent_timeout: i64) {
         let now = cx.wall().0;
         let usable = cx.usable_agents();

@@ -1,4 +1,4 @@
-//! Random jobs.
+//! Generates random jobs.
 
 use super::millis;
 use super::model::Model;
@@ -35,8 +35,8 @@ fn parse(text: &str, series: Series) -> Trigger {
     Trigger::Schedule(Schedule::parse(text, series.zone.name).expect("this is a schedule"))
 }
 
-/// A job that follows the clock of a zone, mostly at a time of day at which clocks are changed.
-/// `now` is in the first minutes of the run.
+/// Generates a job with a time zone, usually scheduled at a time of day that daylight saving
+/// changes affect. `now` must be in the first minutes of the run.
 pub(super) fn zoned(rng: &mut Rng, name: JobName, now: i64) -> Model {
     let zone = *pick(rng, &ZONES);
     let (hour, minute) = *pick(rng, &[(1, 15), (1, 45), (2, 15), (2, 45), (9, 0)]);
@@ -168,7 +168,7 @@ fn series(rng: &mut Rng, now: i64) -> Series {
     }
 }
 
-/// Binds some jobs to one host, and makes some too large for all.
+/// Pins some jobs to one host, and makes some too large for any host.
 fn restrict(rng: &mut Rng, model: &mut Model, hosts: &[&str]) {
     if rng.chance(1, 12) {
         model.fits_nowhere = true;

@@ -1,6 +1,6 @@
-//! Requests whose effects the models of jobs do not follow. They are made on a scheduler that was
-//! restored from the stored entries, and is discarded afterwards, so they meet every state of a run
-//! without changing it.
+//! Tests requests whose effects the job models do not track. They are sent to a throwaway scheduler
+//! that is restored from the stored entries, so they can be tried in every state of a run without
+//! changing it.
 
 use super::draw::{pick, trigger};
 use super::series::{Period, Series, UTC};
@@ -30,8 +30,8 @@ struct Experiment {
     now: Now,
 }
 
-/// Compares `live` with its successor, and makes one experiment on that. `entries` must have all
-/// writes of `live`.
+/// Compares `live` with a scheduler restored from `entries`, and runs one experiment on the
+/// restored scheduler. `entries` must contain all writes of `live`.
 pub(super) fn run(live: &Jobs, entries: Entries, now: Now, rng: &mut Rng) -> Result<(), Broken> {
     let config = Config {
         history: HISTORY,
@@ -68,7 +68,7 @@ pub(super) fn run(live: &Jobs, entries: Entries, now: Now, rng: &mut Rng) -> Res
     successor_of(&experiment.jobs, &experiment.entries).map(drop)
 }
 
-/// The first run, and its task, if that runs undisturbed.
+/// The first run and its task, if that task is running normally.
 fn running_task(status: &JobStatus) -> Option<(u64, TaskId)> {
     let run = status.runs().first()?;
     if run.phase != Phase::Running || run.is_killed {
@@ -117,7 +117,7 @@ impl Experiment {
         self.step(|jobs, step| jobs.on_event(now, &Event::Update { status }, step));
     }
 
-    /// `what` describes what must hold for the job.
+    /// Checks the job's status. `what` describes the expected behaviour, for the error message.
     fn expect(
         &self,
         name: &JobName,
@@ -166,7 +166,7 @@ impl Experiment {
     fn kill_all(&mut self, all: &[Arc<JobStatus>]) -> Result<(), Broken> {
         self.request(Request::KillAll)?;
         for before in all {
-            self.expect(&before.job().name, "end its runs", |after| {
+            self.expect(&before.job().name, "stop its runs", |after| {
                 let was_open = |id| before.runs().iter().any(|run| run.id == id);
                 let mut left = after.runs().iter().filter(|run| was_open(run.id));
                 left.all(|run| run.is_killed && !run.is_queued())
@@ -225,7 +225,8 @@ impl Experiment {
         })
     }
 
-    /// An asynchronous attempt ends when both its task has ended and its result was reported.
+    /// Checks that an asynchronous attempt finishes only when its task has exited and its result
+    /// was reported.
     fn report(&mut self, before: &JobStatus, status: i32, is_early: bool) -> Result<(), Broken> {
         let Some((id, task_id)) = running_task(before) else {
             return Ok(());

@@ -1,4 +1,5 @@
-//! The launches that leaders have sent, for as long as the scheduler cannot be sure of their ends.
+//! Tracks the launches that leaders have sent, for as long as the scheduler cannot be sure that
+//! their tasks have terminated.
 
 use super::cluster::Cluster;
 use super::model::Model;
@@ -7,8 +8,8 @@ use super::{Broken, Context, require};
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_jobs::OnLost;
 
-/// After this time with a usable agent and a leader, a task without a process counts as settled.
-/// It covers the repetition of one lost update.
+/// After this time with a usable agent and a leader, a task without a process counts as settled. It
+/// is long enough for one lost update to be resent.
 const SETTLED_AFTER: i64 = 15_000;
 /// After this time without an answer to a launch, the scheduler must prefer other agents.
 const SILENCE_MAX: i64 = 1_000;
@@ -22,9 +23,9 @@ pub(super) struct Launch {
     pub(super) term: u64,
     /// The [`Model::generation`] of its job.
     pub(super) generation: u32,
-    /// Whether the agent was already cut off, which the master had not noticed yet.
+    /// Whether the agent was already cut off at the launch, before the master had noticed.
     pub(super) is_blind: bool,
-    /// The latest time at which the scheduler may rightly have taken the task to be running.
+    /// The latest time at which the scheduler could legitimately assume that the task was running.
     pub(super) open_until: i64,
 }
 
@@ -41,24 +42,25 @@ impl Model {
         });
     }
 
-    /// A launch for which the job must wait, because the task may run on an agent that cannot be
-    /// asked. The promise not to overlap leaves no scheduler a choice then.
-    pub(super) fn launch_in_doubt(&self, cx: &Context<'_>, cluster: &Cluster) -> Option<&Launch> {
-        // An end that the scheduler has received before the agent was lost is no excuse.
+    /// Finds a launch that blocks the job, because its task may be running on an unreachable agent.
+    /// Runs must not overlap, so any scheduler has to wait then.
+    pub(super) fn uncertain_launch(&self, cx: &Context<'_>, cluster: &Cluster) -> Option<&Launch> {
+        // A task does not block the job if the scheduler received its terminal state before the
+        // agent was lost.
         let is_awaited = |task_id: &TaskId| {
             let status = cx.leader().map(|jobs| jobs.job_of_task(task_id));
             status.is_none_or(|status| status.is_some())
         };
         let mut launches = self.launches.iter();
         let found = launches.find(|(task_id, launch)| {
-            let is_former = launch.generation != self.generation;
-            cluster.usable_for(&launch.agent_id).is_none() && (is_former || is_awaited(task_id))
+            let is_previous = launch.generation != self.generation;
+            cluster.usable_for(&launch.agent_id).is_none() && (is_previous || is_awaited(task_id))
         });
         found.map(|(_, launch)| launch)
     }
 
     /// The running tasks of deleted jobs that had this name.
-    pub(super) fn former_processes<'a>(
+    pub(super) fn previous_processes<'a>(
         &'a self,
         cx: &'a Context<'_>,
     ) -> impl Iterator<Item = (&'a TaskId, &'a Launch)> {
@@ -67,12 +69,12 @@ impl Model {
         })
     }
 
-    /// A job that was deleted and posted again waits for its former tasks, unless their agent was
-    /// reported as unreachable.
-    pub(super) fn check_former(&self, cx: &Context<'_>, cluster: &Cluster) -> Result<(), Broken> {
+    /// Checks that a job that was deleted and posted again waits for its previous tasks, unless
+    /// their agent was reported as unreachable.
+    pub(super) fn check_previous(&self, cx: &Context<'_>, cluster: &Cluster) -> Result<(), Broken> {
         let may_overlap = self.job.concurrent || self.job.on_lost == OnLost::Retry;
         let beside = self
-            .former_processes(cx)
+            .previous_processes(cx)
             .find(|(_, launch)| !cluster.was_maybe_unreachable(&launch.agent_id, launch.at));
         require(
             may_overlap || beside.is_none(),
@@ -86,8 +88,8 @@ impl Model {
     }
 }
 
-/// The first launch on an agent that was cut off holds up its job. Later launches must prefer other
-/// agents.
+/// Checks that, after one launch on a cut-off agent has blocked its job, later launches prefer
+/// other agents.
 pub(super) fn check_blind<'a>(
     launch: &Launch,
     mut earlier: impl Iterator<Item = &'a Launch>,

@@ -11,10 +11,10 @@ use tepui_core::ids::TaskId;
 use tepui_core::model::TaskInfo;
 use tepui_jobs::{Job, Outcome, Schedule};
 
-/// A start may be this much later than epsilon.
+/// The tolerance, beyond the job's epsilon, within which a start still counts as on time.
 pub(super) const WINDOW_MARGIN: i64 = 5_000;
 
-/// For jobs that name none.
+/// The retry delay of jobs that do not set one.
 pub(super) const RETRY_DELAY: Duration = Duration::from_secs(4);
 
 /// A process that really ran.
@@ -22,7 +22,7 @@ pub(super) const RETRY_DELAY: Duration = Duration::from_secs(4);
 pub(super) struct Start {
     pub(super) task_id: TaskId,
     pub(super) at: i64,
-    /// When it ended, and its status unless it ended with its container or host.
+    /// When the process ended, and its exit status unless it died with its container or host.
     pub(super) end: Option<(i64, Option<i32>)>,
 }
 
@@ -46,7 +46,7 @@ pub(super) struct Model {
     pub(super) series: Option<Series>,
     /// Whether the job needs more than any agent has.
     pub(super) fits_nowhere: bool,
-    /// The only host on which it may run.
+    /// The only host on which the job may run.
     pub(super) host: Option<String>,
     pub(super) pending: Option<Change>,
     /// When the first post was acknowledged.
@@ -70,14 +70,14 @@ pub(super) struct Model {
     pub(super) announced: BTreeMap<u64, Outcome>,
     /// The unsettled launches of this job, and of deleted ones with its name.
     pub(super) launches: BTreeMap<TaskId, Launch>,
-    /// Whether one of them held up the job at the latest sample.
-    pub(super) is_in_doubt: bool,
+    /// Whether one of `launches` blocked the job at the latest sample.
+    pub(super) has_uncertain_launch: bool,
     /// [`Launch::is_blind`] of the latest launch that held up the job.
     pub(super) was_blind: bool,
     /// The time of the latest launch, or of the latest end of a process.
     pub(super) last_activity: i64,
     pub(super) calm: Periods,
-    /// The index of the first scheduled time whose window was not judged yet.
+    /// The index of the first scheduled time whose window was not checked yet.
     pub(super) judged: u64,
 }
 
@@ -102,7 +102,7 @@ impl Model {
             running: 0,
             announced: BTreeMap::new(),
             launches: BTreeMap::new(),
-            is_in_doubt: false,
+            has_uncertain_launch: false,
             was_blind: false,
             last_activity: 0,
             calm: Periods::default(),

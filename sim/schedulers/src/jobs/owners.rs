@@ -1,4 +1,4 @@
-//! The owners of jobs: they post, change, run, kill and delete them at random.
+//! Simulated job owners, who post, change, run, kill and delete jobs at random.
 
 mod actions;
 
@@ -28,31 +28,31 @@ use tepui_sim::replicated::{Process, Users};
 /// How often the cluster is examined, and unacknowledged changes are sent again.
 const SAMPLE_EVERY: Duration = Duration::from_millis(500);
 const AUDIT_EVERY: Duration = Duration::from_secs(30);
-/// Simulated executors ignore time limits. So the users end a process this long after its limit,
-/// in place of its agent. The scheduler's own kill comes earlier.
+/// Simulated executors ignore time limits, so the users kill a process this long after its limit,
+/// on behalf of its agent. The scheduler's own kill comes earlier.
 const LIMIT_MARGIN: i64 = 4_000;
 
-/// What a scenario may set.
+/// The settings that a scenario can change.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Settings {
-    /// Whether the jobs are those of Jepsen's test of Chronos. They are never changed then, and
-    /// slow elections and registrations excuse no missed run.
+    /// Whether to use the jobs of Jepsen's Chronos test. They are never changed, and slow elections
+    /// and registrations do not excuse a missed run.
     jepsen: bool,
     /// Whether the jobs follow the clocks of zones. They are all created with the first action, so
     /// the scenario may let the clocks jump through the year after that.
     zoned: bool,
     /// The mean time between two actions.
     every: Duration,
-    /// When the last action happens at the latest; at the healing if absent.
+    /// The latest time of the last action. The default is when all faults are healed.
     until: Option<Duration>,
     /// How many jobs are created at most.
     jobs: usize,
     /// How long after the healing the last audit takes place. All jobs are deleted after it.
     quiet: Duration,
-    /// Whether every scheduled time must start in its window, calm or not, and run once and to its
-    /// end.
+    /// Whether every scheduled time must start in its window, even during faults, and run exactly
+    /// once to completion.
     flawless: bool,
-    /// The masters mark no agent as unreachable that was away for a shorter time.
+    /// The minimum time that an agent must be away before the masters mark it as unreachable.
     agent_timeout: Duration,
     /// How many sequences of inputs are compared with the reference model, at the start of the run.
     sequences: u32,
@@ -80,10 +80,10 @@ impl Default for Settings {
 
 /// A request that is not answered yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Asked {
+enum RequestKind {
     Change,
     Run,
-    /// With the newest run that was open when it was sent.
+    /// A kill request, with the newest run that was open when it was sent.
     Kill(Option<u64>),
 }
 
@@ -94,7 +94,7 @@ pub(crate) struct Owners {
     models: BTreeMap<JobName, Model>,
     cluster: Cluster,
     timeouts: Timeouts,
-    open: BTreeMap<u64, (JobName, Asked)>,
+    open: BTreeMap<u64, (JobName, RequestKind)>,
     next_action: Duration,
     next_audit: Duration,
     healed: Option<Duration>,
@@ -124,7 +124,7 @@ impl Owners {
         }
     }
 
-    /// Call this only while the leader shows nothing that is not stored.
+    /// Audits all jobs. Call this only while all of the leader's writes are stored.
     fn audit(&self, cx: &mut Context<'_>, is_quiet: bool) {
         let (Some(jobs), Some(now)) = (cx.leader(), cx.leader_wall()) else {
             return;
@@ -151,7 +151,7 @@ impl Owners {
     }
 
     fn experiment(&mut self, cx: &mut Context<'_>) {
-        // Jepsen's jobs are many, and all alike.
+        // Jepsen's workload has many identical jobs, so check it less often.
         let one_in = if self.settings.jepsen { 120 } else { 12 };
         if self.rng.chance(1, one_in)
             && let Some((jobs, now)) = cx.leader().zip(cx.leader_now())
@@ -162,7 +162,8 @@ impl Owners {
         }
     }
 
-    /// Only the first call has an effect.
+    /// Runs the comparisons with the reference model and the calendars. Only the first call has an
+    /// effect.
     fn compare_with_references(&mut self, cx: &mut Context<'_>) {
         for _ in 0..std::mem::take(&mut self.settings.calendars) {
             report(cx, calendars::check(&mut self.rng));
@@ -206,7 +207,7 @@ impl Owners {
     }
 }
 
-/// The runs up to `newest` have ended, or are ending.
+/// Checks that the runs up to `newest` have stopped, or are being stopped.
 fn check_killed(cx: &Context<'_>, name: &JobName, newest: Option<u64>) -> Result<(), Broken> {
     let status = cx.leader().and_then(|jobs| jobs.job(name.as_str()));
     let mut runs = status.into_iter().flat_map(|status| status.runs());
@@ -243,7 +244,7 @@ impl Users for Owners {
         }
     }
 
-    /// The audits read the whole history.
+    /// The scheduler's configuration. It keeps a long history, because the audits read all of it.
     fn config(&self) -> Config {
         Config {
             history: 10_000,
@@ -285,8 +286,10 @@ impl Users for Owners {
         let model = self.models.get_mut(&name).expect("the job was created");
         let is_delete = matches!(model.pending, Some(Change::Delete));
         match (asked, result) {
-            (Asked::Run, answer) => model.manual.1 += usize::from(matches!(answer, Ok(Ok(_)))),
-            (Asked::Kill(newest), answer) => {
+            (RequestKind::Run, answer) => {
+                model.manual.1 += usize::from(matches!(answer, Ok(Ok(_))))
+            }
+            (RequestKind::Kill(newest), answer) => {
                 if matches!(answer, Ok(Ok(_))) {
                     report(cx, check_killed(cx, &name, newest));
                 }
@@ -294,20 +297,21 @@ impl Users for Owners {
                 model.excused_until = model.excused_until.max(cx.wall().0);
             }
             // The children are deleted in the same round.
-            (Asked::Change, Err(_) | Ok(Err(Error::HasChildren { .. }))) => {}
-            (Asked::Change, Ok(Ok(_) | Err(Error::UnknownJob(_)))) => {
+            (RequestKind::Change, Err(_) | Ok(Err(Error::HasChildren { .. }))) => {}
+            (RequestKind::Change, Ok(Ok(_) | Err(Error::UnknownJob(_)))) => {
                 if !matches!(model.pending.take(), Some(Change::Post(_))) {
                     model.excused_until = model.excused_until.max(cx.wall().0);
                 }
                 model.is_deleted = is_delete;
                 model.changed_at = Some(cx.now());
                 model.created.get_or_insert(cx.wall().0);
-                // The next leader must find everything that the change has left to do.
+                // Sometimes force a failover here: the next leader must complete whatever the
+                // change has left to do.
                 if !self.settings.jepsen && self.healed.is_none() && self.rng.chance(1, 8) {
                     cx.abdicate();
                 }
             }
-            (Asked::Change, Ok(Err(error))) => {
+            (RequestKind::Change, Ok(Err(error))) => {
                 cx.violate(
                     "jobs.no-job-is-lost",
                     format!("{name} is rejected: {error}"),
@@ -343,9 +347,11 @@ impl Users for Owners {
         if generation_of_job(&job) != model.generation {
             return;
         }
-        let first = model
-            .index_of(record.due.0)
-            .filter(|_| record.cause.is_scheduled());
+        let first = if record.cause.is_scheduled() {
+            model.index_of(record.due.0)
+        } else {
+            None
+        };
         for index in first
             .into_iter()
             .flat_map(|first| first..first + record.count)
@@ -394,7 +400,7 @@ impl Users for Owners {
         let (model, due) = model_of(&mut self.models, &process.task);
         if generation_of(&process.task) == model.generation {
             let result = model.on_start(process, due, cx.wall().0);
-            let result = result.and(model.check_former(cx, &self.cluster));
+            let result = result.and(model.check_previous(cx, &self.cluster));
             report(cx, result);
         }
     }

@@ -12,8 +12,8 @@ use tepui_sim::replicated::Process;
 /// How far the clocks of leaders may be wrong without a fault.
 pub(super) const CLOCK_ERROR: i64 = 500;
 
-/// An attempt is announced as ended only after its process has ended, whether or not another one
-/// follows.
+/// Checks that an attempt is reported as finished only after its process has exited, whether or not
+/// a retry follows.
 pub(super) fn check_ended(cx: &Context<'_>, output: &Output) -> Result<(), Broken> {
     let (job, attempt) = match output {
         Output::Retrying { job, attempt, .. } => (job, Some(attempt)),
@@ -110,7 +110,8 @@ impl Model {
             let host = self.host.as_deref().unwrap_or_default();
             format!("{id} starts on {}, not on {host}", process.hostname)
         })?;
-        // Such a job accepts doubles and overlaps in exchange for not waiting.
+        // A job with `OnLost::Retry` accepts duplicate and overlapping runs in exchange for not
+        // waiting.
         if job.on_lost == OnLost::Retry {
             return Ok(());
         }
@@ -164,7 +165,7 @@ impl Model {
                 format!("{id} is launched at {at}, but its window ended at {limit}")
             })?;
         }
-        // A lost attempt of such a job is repeated at once.
+        // With `OnLost::Retry`, a lost attempt is retried immediately.
         if job.on_lost == OnLost::Retry {
             return Ok(());
         }

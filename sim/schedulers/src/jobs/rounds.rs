@@ -1,4 +1,5 @@
-//! Never forgotten: compares the runs of a child with the results of its parents.
+//! Checks that no round is lost, by comparing the runs of a child job with the results of its
+//! parents.
 
 use super::model::Model;
 use super::{Broken, require, words};
@@ -6,10 +7,10 @@ use tepui_jobs::{After, Cause, JobStatus, Jobs, Outcome};
 
 const ROUNDS: &str = "jobs.no-round-is-lost";
 
-/// A run's scheduled time is moved by some milliseconds if another run has the same.
+/// The maximum number of milliseconds by which a run's scheduled time is shifted to make it unique.
 const SHIFT_MAX: i64 = 5;
 
-/// The times at which the parent has ended as the child requires, oldest first.
+/// The times at which the parent finished with the result that the child requires, oldest first.
 fn ends(parent: &JobStatus, after: After) -> Vec<i64> {
     let counts = |outcome: &Outcome| match (after, outcome) {
         (After::Success | After::Any, Outcome::Succeeded) => true,
@@ -21,7 +22,8 @@ fn ends(parent: &JobStatus, after: After) -> Vec<i64> {
     records.map(|record| record.at.0).collect()
 }
 
-/// The times that are compared come from the clocks of different leaders, so these must be right.
+/// Audits the rounds of a child job. It compares timestamps from different leaders, so their clocks
+/// must be correct.
 pub(super) fn audit(model: &Model, jobs: &Jobs) -> Result<(), Broken> {
     let name = &model.job.name;
     let (Some(status), Some(created)) = (jobs.job(name.as_str()), model.created) else {
@@ -46,7 +48,8 @@ pub(super) fn audit(model: &Model, jobs: &Jobs) -> Result<(), Broken> {
         .map(|one| ends(one, model.job.after))
         .collect();
     for times in &ends {
-        // Each round uses up one end of each parent, which lies after the round before.
+        // Each round consumes one completion of each parent, which must be later than the previous
+        // round.
         let mut unused = times.iter();
         let mut before = 0;
         let mut latest = 0;
@@ -57,15 +60,15 @@ pub(super) fn audit(model: &Model, jobs: &Jobs) -> Result<(), Broken> {
                 let times = words::times(times);
                 format!("{name} ran at {rounds}, but a parent ended at {times}")
             })?;
-            // Rounds of one moment get consecutive scheduled times, of which only the first is
-            // true.
+            // Simultaneous rounds get consecutive scheduled times, of which only the first is the
+            // real time.
             if *round != latest + 1 {
                 before = *round;
             }
             latest = *round;
         }
     }
-    // Parents with a common ancestor may rightly wait for each other's next round.
+    // Parents with a common ancestor may legitimately wait for each other's next round.
     let has_parents = |parent: &&_| JobStatus::job(parent).trigger.parents().next().is_some();
     let parents: Vec<&JobStatus> = parents.into_iter().map(|parent| &**parent).collect();
     let may_wait = parents.len() > 1 && parents.iter().any(has_parents);
@@ -75,7 +78,7 @@ pub(super) fn audit(model: &Model, jobs: &Jobs) -> Result<(), Broken> {
         .all(|times| times.last().is_some_and(|at| *at > since));
     let is_idle = status.runs().is_empty() && model.running == 0;
     let is_forgotten = !ends.is_empty() && is_complete && is_idle && !may_wait;
-    // A task that was given up and has returned holds up the job until it is killed.
+    // A task that was given up and then returned blocks the job until it is killed.
     let is_held_up = || {
         let suffix = format!(":{name}:");
         let tasks = tepui_core::scheduler::replicated::Replicated::tasks(jobs);

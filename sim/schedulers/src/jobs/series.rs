@@ -5,7 +5,7 @@ pub(super) const MINUTE: i64 = 60_000;
 pub(super) const HOUR: i64 = 60 * MINUTE;
 pub(super) const DAY: i64 = 24 * HOUR;
 
-/// 2026-01-01T00:00:00Z, at which runs start.
+/// The start of every simulation run: 2026-01-01T00:00:00Z.
 pub(super) const NEW_YEAR: i64 = 1_767_225_600_000;
 
 const MONTH_DAYS: [i64; 12] = [31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
@@ -33,7 +33,8 @@ pub(super) const ZONES: [Zone; 6] = [
 ];
 
 impl Zone {
-    /// The offsets are in minutes. Each change is a number of days and minutes after [`NEW_YEAR`].
+    /// Creates a zone. The offsets are in minutes. Each change is a number of days and minutes
+    /// after [`NEW_YEAR`].
     const fn new(name: &'static str, offsets: [i64; 2], changes: [(i64, i64); 2]) -> Zone {
         let [first, second] = changes;
         Zone {
@@ -60,7 +61,8 @@ impl Zone {
         instants.filter(move |at| at + self.offset(*at) == local)
     }
 
-    /// Of a local time that exists twice, the first counts. A missing one moves forward by the gap.
+    /// Converts a local time to an instant. An ambiguous time resolves to its first occurrence, and
+    /// a skipped time moves forward by the gap.
     pub(super) fn instant(self, local: i64) -> i64 {
         let shown = self.instants(local).min();
         shown.unwrap_or(local - self.january.min(self.july))
@@ -70,11 +72,11 @@ impl Zone {
 /// The distance between two scheduled times.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Period {
-    /// So many milliseconds of real time.
+    /// A number of milliseconds of elapsed time.
     Real(i64),
-    /// So many days on the zone's clock.
+    /// A number of calendar days in the zone.
     Days(i64),
-    /// One month on the zone's clock.
+    /// One calendar month in the zone.
     Month,
 }
 
@@ -85,7 +87,7 @@ pub(super) struct Series {
     /// The first scheduled time. With [`Period::Month`], its local time is in January 2026.
     pub(super) start: i64,
     pub(super) period: Period,
-    /// `None` for no limit.
+    /// The number of scheduled times, or `None` for no limit.
     pub(super) count: Option<u64>,
 }
 

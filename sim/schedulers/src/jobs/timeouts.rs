@@ -1,5 +1,5 @@
-//! Scheduled times, retries, time limits and kills are handled at their times, by the leader's
-//! clocks.
+//! Checks that scheduled times, retries, time limits and kills are handled on time, according to
+//! the leader's clocks.
 
 use super::model::{Model, read_id, time_limit_of};
 use super::words::time;
@@ -14,7 +14,8 @@ use tepui_jobs::{CatchUp, JobStatus, Jobs, OnLost, Phase, Run, Waiting};
 
 const LATE: &str = "jobs.nothing-is-late";
 
-/// The scheduler reads the wall clock, and records skipped scheduled times, once in a second.
+/// The tolerance for lateness. The scheduler reads the wall clock, and records skipped scheduled
+/// times, once per second.
 const SLACK: Duration = Duration::from_millis(1_200);
 /// The scheduler kills a task this long after its time limit, if the agent has not.
 const KILLED_AFTER: Duration = Duration::from_secs(2);
@@ -23,13 +24,14 @@ const GIVEN_UP_AFTER: Duration = Duration::from_secs(10);
 /// A task without a run is killed within this time, once its agent and the leader are connected.
 const RECONCILED_AFTER: Duration = Duration::from_secs(20);
 
-/// What one leader has shown and done. Replace it by the default for each new leader.
+/// The observed timestamps of one leader. Reset it to the default for each new leader.
 #[derive(Debug, Default)]
 pub(super) struct Timeouts {
     pub(super) tenure: Tenure,
     /// When each task was first seen to have started.
     started_at: BTreeMap<TaskId, Time>,
-    /// Since when each process has run without a run, on an agent that the leader can use.
+    /// Since when each process has been running without a job run, on an agent that the leader can
+    /// use.
     unwanted_since: BTreeMap<TaskId, Time>,
     signalled: BTreeSet<TaskId>,
 }
@@ -40,7 +42,7 @@ fn has_task(jobs: &Jobs, status: &JobStatus) -> bool {
 }
 
 impl Timeouts {
-    /// The leader has sent a kill. `model` is that of the job in the task's id.
+    /// Called when the leader sends a kill. `model` belongs to the job in the task's id.
     pub(super) fn on_kill(
         &mut self,
         cx: &Context<'_>,
@@ -61,7 +63,7 @@ impl Timeouts {
         )
     }
 
-    /// Call this when [`Tenure::on_step`] allows it.
+    /// Checks that no timeout is overdue. Call this when [`Tenure::on_step`] allows it.
     pub(super) fn none_is_late(
         &mut self,
         cx: &Context<'_>,
@@ -119,7 +121,8 @@ impl Timeouts {
         })
     }
 
-    /// Commands end by themselves, so the end of a run would not show a forgotten kill.
+    /// Checks that tasks without a run are killed. Commands exit on their own, so a missing kill
+    /// would otherwise go unnoticed.
     fn unwanted_tasks_are_killed(
         &mut self,
         cx: &Context<'_>,

@@ -1,11 +1,11 @@
-//! Describes times, processes and results in the messages of the checks.
+//! Formats times, processes and results for the checkers' messages.
 
 use super::model::Start;
 use super::series::{HOUR, NEW_YEAR};
 use tepui_core::time::Wall;
 use tepui_jobs::{Job, Record, Trigger, format_utc};
 
-/// A time near the start of the run is written as the timeline writes it.
+/// Formats a time. Times near the start of the run use the timeline's format.
 pub(super) fn time(millis: i64) -> String {
     match millis - NEW_YEAR {
         since if since.abs() < HOUR => format!("{:.3}s", since as f64 / 1000.0),

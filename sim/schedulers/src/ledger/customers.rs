@@ -9,12 +9,12 @@ use tepui_sim::author::replicated::{Context, Failure, Process, Users};
 
 const ACCOUNTS: u64 = 8;
 
-/// What a scenario may set.
+/// The settings that a scenario can change.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Settings {
     /// The mean time between two bursts of requests.
     every: Duration,
-    /// The most requests in one burst.
+    /// The maximum number of requests in one burst.
     burst: u64,
     /// One transfer in this many has an attachment; zero for never.
     large_one_in: u64,
@@ -64,7 +64,7 @@ pub(crate) struct Customers {
     open: BTreeMap<u64, Open>,
     /// The token of each answered transfer by its number.
     answered: BTreeMap<u64, u64>,
-    /// The tokens of transfers that failed in a way that promises that nothing changed.
+    /// The tokens of transfers that failed with an error which guarantees that nothing changed.
     rejected: BTreeSet<u64>,
     last_answer: Option<Duration>,
 }
@@ -92,7 +92,11 @@ impl Customers {
             token,
             from: self.rng.below(ACCOUNTS),
             to: self.rng.below(ACCOUNTS),
-            attachment: usize::from(is_large) * self.settings.large_bytes,
+            attachment: if is_large {
+                self.settings.large_bytes
+            } else {
+                0
+            },
         });
         self.open.insert(id, Open::Transfer { token });
     }
@@ -204,7 +208,7 @@ impl Users for Customers {
 
     fn on_process_start(&mut self, cx: &mut Context<'_, Ledger>, process: &Process) {
         let id = &process.task.task_id;
-        // After a teardown, the next framework rightly gives up the tasks that were on their way.
+        // After a teardown, the next framework is allowed to drop the tasks that were in flight.
         let is_current = cx.framework_id() == Some(&process.framework_id);
         let is_missing = |stored: &BTreeMap<_, _>| !stored.contains_key(&task_key(id));
         if is_current && cx.stored().is_some_and(is_missing) {

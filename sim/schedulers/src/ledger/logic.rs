@@ -1,4 +1,4 @@
-//! The ledger's decisions.
+//! The scheduler logic of the ledger.
 
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
@@ -87,7 +87,7 @@ impl Ledger {
         let is_needed = !self.is_closed && self.tasks.len() < TASKS;
         let resources = Room::new(&offer.resources).take(&self.template.resources);
         let mut operations = Vec::new();
-        if let Some(resources) = resources.filter(|_| is_needed) {
+        if is_needed && let Some(resources) = resources {
             self.launches += 1;
             let id = self.template.task_id(self.term, self.launches);
             step.put(task_key(&id), wire::encode(&(&id, &offer.agent_id)));
@@ -172,7 +172,8 @@ impl Replicated for Ledger {
                     let value = wire::encode(&(account, *total));
                     step.put(format!("{side}/{account}"), value);
                 }
-                // This key lies between those of the two sides, so they end up in different parts.
+                // This key sorts between the keys of the two accounts, so their writes end up in
+                // different parts of the step.
                 step.put("s-attachment".into(), vec![0; attachment]);
                 self.receipts.insert(self.count, token);
                 let receipt = wire::encode(&(self.count, token));

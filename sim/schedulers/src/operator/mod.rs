@@ -1,22 +1,23 @@
-//! An operator who does everything that operators can do, in long random sequences. It finds the
-//! faults that lie between features.
+//! A simulated operator who runs every operator command in long random sequences, to find bugs in
+//! the interaction of features.
 //!
-//! [`model`] draws the orders and judges what happens to data. It has only plain types, and does
-//! not depend on the simulator. `simulated` carries the orders out in the simulator, and
-//! `runtime/tests/processes/data/soak` on real processes.
+//! [`model`] draws the commands (orders) and checks what happens to data. It has only plain types,
+//! and does not depend on the simulator. `simulated` executes the orders in the simulator, and
+//! `runtime/tests/processes/data/soak` executes them on real processes.
 //!
-//! | promise | checked |
+//! | invariant | checked |
 //! |---|---|
-//! | `data-is-deleted-by-order` | when a volume with data leaves a disk |
-//! | `deletions-are-reported` | at the same time: the deletion has had an event |
+//! | `data-is-deleted-by-order` | when a volume with data disappears from a disk |
+//! | `deletions-are-reported` | at the same time: an event has reported the deletion |
 //! | `apps-start-on-their-data` | at each launch on a volume |
-//! | `versions-spread-by-order` | at each launch while an upgrade is paused or has a canary |
+//! | `versions-spread-by-order` | at each launch while a rolling update is paused or has a canary |
 //! | `nothing-dead-counts-as-running` | between orders |
 //! | `waits-name-their-host` | between orders, for volumes on hosts without power |
 //! | `a-new-leader-continues` | between orders: the stored state gives the leader's views |
 //!
-//! After the healing, the operator follows the warnings until all apps serve. Each volume with data
-//! must be listed then. At last the operator removes everything, and no reservation may remain.
+//! After all faults are healed, the operator follows the advice of the warnings until all apps are
+//! ready. Each volume with data must then be listed. Finally, the operator removes everything, and
+//! no reservation may remain.
 
 pub mod model;
 mod simulated;

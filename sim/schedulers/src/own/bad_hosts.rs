@@ -1,4 +1,4 @@
-//! The fault `fail_tasks`.
+//! Implements the `fail_tasks` fault.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The users of a scenario's own jobs.
+//! The simulated users of the `jobs` workload.
 
 use super::Agenda;
 use super::bad_hosts::BadHosts;
@@ -29,7 +29,7 @@ type Context<'a> = tepui_sim::replicated::Context<'a, Jobs>;
 /// A job's definition, and how its program behaves.
 pub type JobVersion = (Arc<Job>, Behaviour);
 
-/// What a scenario says about its jobs. All of it was checked.
+/// The validated settings, steps and assertions of a scenario's jobs.
 #[derive(Debug, Default)]
 pub struct JobScript {
     /// The first definitions.
@@ -38,7 +38,7 @@ pub struct JobScript {
     pub steps: BTreeMap<usize, Vec<JobVersion>>,
     /// The secrets that the definitions name.
     pub secrets: SecretVersions,
-    /// What the API would say about settings that have no effect.
+    /// The hints that the API would return about settings that have no effect.
     pub hints: Vec<String>,
     /// How long after each scheduled time a run must have started.
     pub on_time: BTreeMap<JobName, Duration>,
@@ -79,14 +79,14 @@ enum Due {
     Window(JobName),
 }
 
-/// The state of one demand of `on_time`.
+/// The state of one `on_time` assertion.
 #[derive(Debug, Default)]
 struct Window {
     /// The job as it was when it was last posted. Its calendar has the scheduled times.
     posted: Option<Arc<JobStatus>>,
     /// The first scheduled time that was not checked.
     next: Option<Wall>,
-    /// The scheduled times after it, as far as they were computed.
+    /// The scheduled times after `next`, as far as they were computed.
     later: VecDeque<Wall>,
     /// The unchecked scheduled times for which a process has started.
     started: BTreeSet<Wall>,
@@ -101,7 +101,7 @@ struct JobUsers {
     retry_delay: Duration,
     rng: Rng,
     agenda: Agenda<Due>,
-    /// Each is labelled with the jobs that it posts.
+    /// Pending requests, each labelled with the jobs that it posts.
     requests: Requests<Jobs, Vec<JobName>>,
     jobs: BTreeMap<JobName, JobVersion>,
     windows: BTreeMap<JobName, Window>,
@@ -165,7 +165,10 @@ impl JobUsers {
 
     fn check_window(&mut self, cx: &mut Context<'_>, name: &JobName) {
         let within = self.script.on_time[name];
-        let window = self.windows.get_mut(name).expect("it has a demand");
+        let window = self
+            .windows
+            .get_mut(name)
+            .expect("the job has an `on_time` assertion");
         while let Some(due) = window.next {
             let left = due.0 + within.as_millis() as i64 - cx.wall().0;
             if left > 0 {
@@ -183,7 +186,8 @@ impl JobUsers {
                 window.first_miss.get_or_insert((cx.now(), found));
             }
             if window.later.is_empty() {
-                // The calendar begins at the post each time, so the batches double in size.
+                // The calendar can only be iterated from the time of the post, so double the batch
+                // size each time.
                 let all = window.posted.iter().flat_map(|status| status.next_runs());
                 let batch = (window.kept + window.missed) as usize;
                 window.later = all.filter(|next| *next > due).take(batch).collect();
@@ -296,7 +300,7 @@ impl Users for JobUsers {
         let (_, name) = run_of(&task_id).expect("the scheduler has made the id");
         self.overlaps.on_end(name, process);
         let is_async = self.jobs[name].0.is_async;
-        if let Some(status) = status.filter(|_| is_async) {
+        if is_async && let Some(status) = status {
             let request = Request::Complete { task_id, status };
             self.requests.push(cx, Vec::new(), request);
         }

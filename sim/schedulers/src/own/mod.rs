@@ -1,5 +1,5 @@
-//! Users who run a scenario's own apps and jobs with the real schedulers. They send the
-//! definitions and the steps, simulate the programs, and check the scenario's demands.
+//! Simulated users who run a scenario's `apps` and `jobs` with the real schedulers. They send the
+//! definitions and the steps, simulate the programs, and check the scenario's assertions.
 //!
 //! `tepui-definitions` reads the files, and prepares an [`AppScript`] and a [`JobScript`].
 
@@ -25,7 +25,7 @@ use tepui_sim::scenario::Behaviour;
 
 const HEALTHY_AFTER: Duration = Duration::from_secs(1);
 
-/// Draws what one process does. `script` is its command, if the simulator can read that.
+/// Draws the behaviour of one process. `script` is its command, if the simulator can interpret it.
 fn program(how: &Behaviour, script: Option<Script>, process: &Process, rng: &mut Rng) -> Program {
     let start = process.started + process.delay;
     let exit = match how.runs_for {
@@ -47,7 +47,7 @@ fn program(how: &Behaviour, script: Option<Script>, process: &Process, rng: &mut
     }
 }
 
-/// Hints are listed with the results. They do not fail a run.
+/// Converts hints to findings, which are listed with the results but do not fail a run.
 fn hints(all: &[String]) -> impl Iterator<Item = Finding> {
     all.iter().map(|hint| Finding {
         demand: "accepted with a hint".into(),
@@ -63,7 +63,7 @@ fn describe(info: &mut FrameworkInfo) {
     info.capabilities.reservation_refinement = true;
 }
 
-/// What is to be done at each wake, by its token.
+/// The action for each scheduled wake-up, by its token.
 #[derive(Debug)]
 struct Agenda<T> {
     last: u64,
@@ -71,13 +71,13 @@ struct Agenda<T> {
 }
 
 impl<T> Agenda<T> {
-    /// `first` is due at the start of the run.
+    /// Creates an agenda on which `first` is due at the start of the run.
     fn new(first: T) -> Agenda<T> {
         let due = BTreeMap::from([(0, first)]);
         Agenda { last: 0, due }
     }
 
-    /// Returns the token for the wake.
+    /// Adds an action, and returns the token for its wake-up.
     fn add(&mut self, what: T) -> u64 {
         self.last += 1;
         self.due.insert(self.last, what);

@@ -1,4 +1,4 @@
-//! The demand `no_overlap`. It counts processes, whatever the scheduler assumes about them.
+//! Checks the `no_overlap` assertion. It counts real processes, regardless of the scheduler's view.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,7 +24,7 @@ impl Overlaps {
         Overlaps(jobs.iter().map(entry).collect())
     }
 
-    /// Returns a description if this is the job's first overlap.
+    /// Records the start of a process. Returns a description if this is the job's first overlap.
     pub fn on_start(&mut self, job: &str, process: &Process) -> Option<String> {
         let watched = self.0.get_mut(job)?;
         let task_id = &process.task.task_id;

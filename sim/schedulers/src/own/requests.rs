@@ -13,16 +13,16 @@ const RETRY_AFTER: Duration = Duration::from_millis(50);
 #[derive(Debug)]
 pub(super) struct Requests<L: Replicated, T> {
     waiting: VecDeque<(T, L::Request)>,
-    /// The id under which the first one was sent.
+    /// The id under which the first waiting request was sent.
     sent: Option<u64>,
-    /// Whether an earlier attempt of the first one may have had its effect.
+    /// Whether an earlier attempt of the first waiting request may have taken effect.
     is_repeated: bool,
 }
 
 /// The final answer to a request.
 pub(super) struct Answered<L: Replicated, T> {
     pub label: T,
-    /// `Err` if the scheduler's store is full.
+    /// The scheduler's response, or `Err` if its store is full.
     pub answer: Result<L::Answer, String>,
     pub was_repeated: bool,
 }
@@ -46,23 +46,31 @@ impl<L: Replicated, T> Requests<L, T> {
     }
 
     pub fn send(&mut self, cx: &mut Context<'_, L>) {
-        let Some((_, request)) = self.waiting.front().filter(|_| self.sent.is_none()) else {
+        if self.sent.is_some() {
+            return;
+        }
+        let Some((_, request)) = self.waiting.front() else {
             return;
         };
-        // A replaced leader that is paused would hold the request, and all behind it.
-        match cx.term().filter(|_| cx.is_subscribed()) {
-            Some(term) => self.sent = Some(cx.request_in(term, request.clone())),
-            None => cx.wake_after(RETRY_AFTER, RETRY),
+        // Address the current term, because a deposed leader that is paused would block this
+        // request and all later ones.
+        if cx.is_subscribed()
+            && let Some(term) = cx.term()
+        {
+            self.sent = Some(cx.request_in(term, request.clone()));
+        } else {
+            cx.wake_after(RETRY_AFTER, RETRY);
         }
     }
 
-    /// Call this for each new leader. The earlier one may never answer.
+    /// Resends the pending request, because the previous leader may never respond. Call this for
+    /// each new leader.
     pub fn on_leader(&mut self, cx: &mut Context<'_, L>) {
         self.is_repeated |= self.sent.take().is_some();
         self.send(cx);
     }
 
-    /// Returns `None` if the request is sent again, or is not one of these.
+    /// Handles a response. Returns `None` if the request is retried, or was not sent by this queue.
     pub fn on_answer(
         &mut self,
         cx: &mut Context<'_, L>,

@@ -1,4 +1,4 @@
-//! The changes that were acknowledged, to compare them with what leaders show.
+//! Tracks acknowledged changes, to compare them with the state that leaders show.
 
 use super::Verdict;
 use super::apps::build_of;
@@ -19,7 +19,7 @@ pub(super) struct Acknowledged {
     pub is_uncertain: bool,
 }
 
-/// What users set, without what the scheduler fills in.
+/// The fields that users set, without those that the scheduler fills in.
 fn essence(app: &App) -> impl PartialEq {
     (
         app.instances,
@@ -41,7 +41,11 @@ impl Acknowledged {
             }
         }
         let may_restart = matches!(change, Change::Restart(_) | Change::Rollback(_));
-        for app in deployment.apps.iter().filter(|_| !may_restart) {
+        for app in &deployment.apps {
+            // A restart or a rollback may replace tasks even if the build is the same.
+            if may_restart {
+                continue;
+            }
             let Some((before, after)) = app.before.as_ref().zip(app.after.as_ref()) else {
                 continue;
             };
@@ -66,7 +70,8 @@ impl Acknowledged {
         Ok(())
     }
 
-    /// Call this for a deployment that is stored. A return has no answer that would show it.
+    /// Records a stored deployment. This is needed for automatic rollbacks, which no response
+    /// reports.
     pub fn on_stored(&mut self, deployment: &Deployment) {
         // A later leader may have shown the change before its answer arrived.
         if deployment.version > self.version {
@@ -80,7 +85,8 @@ impl Acknowledged {
         }
     }
 
-    /// Call this only while everything that the leader shows is stored.
+    /// Compares the acknowledged changes with the leader's state. Call this only while all its
+    /// writes are stored.
     pub fn compare(&mut self, leader: &Services, is_request_open: bool) -> Verdict {
         let root = leader.group(&PathId::root()).expect("the root exists");
         let views = leader.apps(&PathId::root()).into_iter();

@@ -1,7 +1,8 @@
 //! The apps that the users deploy, and how their tasks behave.
 //!
-//! Every change that must replace tasks gives an app a new *build*, which tasks have in their
-//! environment. So the checks can tell old tasks from new ones without the scheduler's help.
+//! Every change that must replace tasks gives an app a new *build* number, which tasks have in
+//! their environment. So the checks can distinguish old tasks from new ones without relying on the
+//! scheduler.
 
 use std::time::Duration;
 use tepui_core::resources::Scalar;
@@ -14,7 +15,7 @@ use tepui_workload::{
     Constraint, Container, ContainerKind, PersistentVolume, Volume, VolumeSource,
 };
 
-/// `db` has volumes, `solo` never runs twice, and `logs` runs on every agent.
+/// The app ids. `db` has volumes, `solo` never runs twice, and `logs` runs on every agent.
 pub(super) const IDS: [&str; 7] = [
     "/web",
     "/shop/db",
@@ -25,24 +26,24 @@ pub(super) const IDS: [&str; 7] = [
     "/batch/worker",
 ];
 
-/// Has volumes like `db`, but is resized, and may have all of them on one agent.
+/// An app that has volumes like `db`, but is resized, and may have all its volumes on one agent.
 pub(super) const STORE: &str = "/shop/store";
 
 /// What the tasks of a build do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Behaviour {
     Good,
-    /// They pass their checks after [`WARM_UP`].
+    /// The tasks pass their checks after [`WARM_UP`].
     Slow,
-    /// They never pass their health check.
+    /// The tasks never pass their health check.
     Sick,
-    /// They never pass their readiness check.
+    /// The tasks never pass their readiness check.
     Unready,
-    /// They exit after a moment.
+    /// The tasks exit shortly after they start.
     Crashing,
-    /// They fit on no agent.
+    /// The tasks fit on no agent.
     Huge,
-    /// They pass their checks, and exit some seconds later.
+    /// The tasks pass their checks, and exit some seconds later.
     Fading,
 }
 
@@ -61,7 +62,7 @@ impl Behaviour {
 
     pub fn draw(rng: &mut Rng) -> Behaviour {
         match rng.below(3) {
-            // Only apps with a rollout get the last one.
+            // Only apps with `rollout` settings get the last behaviour, `Fading`.
             0 => pick(rng, &Behaviour::ALL[..6]),
             _ => pick(rng, &Behaviour::ALL[..2]),
         }
@@ -103,7 +104,7 @@ fn health_check() -> HealthCheck {
     }
 }
 
-/// One of [`IDS`], without a build.
+/// The initial definition of one of [`IDS`], without a build.
 pub(super) fn first(id: &str, rng: &mut Rng) -> App {
     let mut app = App::new(path(id));
     app.backoff = Backoff {
@@ -164,7 +165,7 @@ fn with_volume() -> Container {
     }
 }
 
-/// The most instances for which the constraints leave room on four agents.
+/// The maximum number of instances that the constraints allow on four agents.
 pub(super) fn instances_max(app: &App) -> u32 {
     match app.id.as_str() {
         "/solo" | "/logs" => 1,
@@ -179,13 +180,13 @@ pub(super) fn scale(app: &mut App, rng: &mut Rng) {
     app.instances = if rng.chance(1, 8) { 0 } else { some };
 }
 
-/// Changes only what tasks cannot see.
+/// Changes only settings that require no task restart.
 pub(super) fn retune(app: &mut App, rng: &mut Rng) {
     let may_exceed = !app.is_resident() && !app.is_single_instance();
     let minimum = pick(rng, &[0, 50, 60, 100, 100]);
     let over = pick(rng, &[0, 0, 40, 100]);
     app.upgrade = UpgradeStrategy {
-        minimum_health_capacity: Ratio::percent(minimum * u32::from(!app.is_single_instance())),
+        minimum_health_capacity: Ratio::percent(if app.is_single_instance() { 0 } else { minimum }),
         maximum_over_capacity: Ratio::percent(over * u32::from(may_exceed)),
     };
     app.kill_selection = pick(
@@ -207,7 +208,7 @@ pub(super) fn retune(app: &mut App, rng: &mut Rng) {
     }
 }
 
-/// Changes what tasks can see.
+/// Changes settings that require new tasks.
 pub(super) fn rebuild(app: &mut App, build: u64, behaviour: Behaviour, rng: &mut Rng) {
     let is_huge = behaviour == Behaviour::Huge && app.id.as_str() != "/shop/db";
     app.cpus = Scalar::from_units(if is_huge { 1_000 } else { 1 });

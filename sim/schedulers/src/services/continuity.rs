@@ -1,4 +1,4 @@
-//! Compares the leader with the scheduler that would succeed it now.
+//! Compares the leader with the scheduler that a failover would restore now.
 
 use super::groups::Experiment;
 use super::timeouts::RECONCILED_AFTER;
@@ -17,7 +17,8 @@ use tepui_services::{AppView, Config, PathId, Services};
 /// A backoff is stored in wall time, and the leader's monotonic clock may drift from that.
 const DRIFT_MAX: Duration = Duration::from_millis(100);
 
-/// `is_clock_right` tells that no leader's wall clock was ever set.
+/// Compares the leader with a restored scheduler. `is_clock_right` means that no leader's wall
+/// clock has ever jumped.
 pub(super) fn check(
     cx: &mut Context<'_>,
     config: &Config,
@@ -64,8 +65,8 @@ pub(super) fn check_attention(cx: &Context<'_>, tenure: &Tenure) -> Verdict {
     }
 }
 
-/// A leader that has nothing due decides nothing when a reconciliation makes it examine all apps.
-/// Otherwise it has missed an event, or lacks a timer.
+/// Checks that an idle leader makes no decision when a reconciliation forces it to examine all
+/// apps. A decision would mean that it has missed an event, or lacks a timer.
 pub(super) fn nothing_is_overlooked(live: &Services, now: Now) -> Result<(), String> {
     let Some(framework_id) = live.framework_id() else {
         return Ok(());

@@ -1,4 +1,4 @@
-//! Deployments fail, and canaries are promoted, at their times and no sooner.
+//! Checks that deployments fail, and canaries are promoted, on time and no earlier.
 
 use super::Verdict;
 use super::timeouts::{RECONCILED_AFTER, SLACK, not_late};
@@ -13,14 +13,14 @@ use tepui_services::{
 };
 
 const EARLY: &str = "services.nothing-is-early";
-/// So many crashes fail a deployment before its deadline.
+/// The number of crashes that fails a deployment before its deadline.
 const CRASHES_MAX: usize = 3;
 
-/// Any change of this may begin the deadline again.
+/// The progress of a deployment. Any change to it may restart the deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Standing {
     phase: Phase,
-    /// The tasks that serve, and that the deployment does not replace.
+    /// The number of ready tasks that the deployment does not replace.
     serving: usize,
     moving: usize,
     instances: u32,
@@ -39,9 +39,9 @@ struct Watch {
     phase_since: Time,
     most_serving: usize,
     progress_at: Time,
-    /// How often a new task has ended or has stopped serving.
+    /// How often a new task has terminated or stopped being ready.
     losses: usize,
-    /// How many of them have crashed while they served, since the last pause or promotion.
+    /// How many new tasks have crashed while they were ready, since the last pause or promotion.
     crashes: usize,
 }
 
@@ -162,9 +162,12 @@ impl Deadlines {
                     watch.crashes += 1;
                 }
             }
-            if let Some(setback) = &view.setback
-                && setback.deployment == watch.deployment
-                && matches!(setback.outcome, Outcome::Failed | Outcome::Reverted(_))
+            if let Some(failed_deployment) = &view.setback
+                && failed_deployment.deployment == watch.deployment
+                && matches!(
+                    failed_deployment.outcome,
+                    Outcome::Failed | Outcome::Reverted(_)
+                )
             {
                 watch.on_failure(id, now)?;
             }
@@ -187,7 +190,8 @@ impl Deadlines {
         Ok(())
     }
 
-    /// Call this when [`Tenure::on_step`] allows it. `min_uptime` is the scheduler's default.
+    /// Checks that no deadline or promotion is overdue. Call this when [`Tenure::on_step`] allows
+    /// it. `min_uptime` is the scheduler's default.
     pub fn none_is_late(
         &self,
         now: Now,

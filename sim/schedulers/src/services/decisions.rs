@@ -1,4 +1,4 @@
-//! Finds each launch and each kill in the step in which the leader decides it, and has it judged.
+//! Detects each launch and each kill in the step in which the leader decides it, and checks it.
 
 use super::adaptive::Adaptive;
 use super::apps::build_of;
@@ -34,7 +34,8 @@ pub(super) struct Decisions {
 }
 
 impl Decisions {
-    /// A new leader shows what is stored, which is no decision.
+    /// Resets the view for a new leader. What it restores from the store does not count as a
+    /// decision.
     pub fn on_leader(&mut self, leader: &Services, now: Now, timeouts: Timeouts) -> Verdict {
         self.timeouts = timeouts;
         self.timeouts.has_balancer = !leader.balancers().is_empty();
@@ -47,7 +48,7 @@ impl Decisions {
         Ok(())
     }
 
-    /// The leader has sent a kill for this instance.
+    /// Called when the leader sends a kill for this instance.
     pub fn on_kill(&mut self, cx: &Context<'_>, task_id: &TaskId) -> Verdict {
         let Some((leader, now)) = cx.leader().zip(cx.leader_now()) else {
             return Ok(());
@@ -71,7 +72,7 @@ impl Decisions {
         }
     }
 
-    /// A user has reset the app's backoff, and the request was sent at `sent_at`.
+    /// Called when a user has reset the app's backoff, with a request that was sent at `sent_at`.
     pub fn on_reset(&mut self, cx: &Context<'_>, id: &PathId, sent_at: Duration) -> Verdict {
         match self.streaks.get_mut(id) {
             Some(streak) => streak.on_reset(sent_at, delay_left(cx, id)),
@@ -79,7 +80,7 @@ impl Decisions {
         }
     }
 
-    /// The checks for a moment at which the leader has nothing to do.
+    /// Runs the checks that apply when the leader is idle.
     fn on_idle(&mut self, leader: &Services, now: Now, view: &AppView, truth: &Truth) -> Verdict {
         let tenure = &self.timeouts.tenure;
         self.timeouts.none_is_late(now, view)?;
@@ -241,7 +242,7 @@ impl Decisions {
     }
 }
 
-/// Zero if no task of the app waits.
+/// The app's remaining launch delay, or zero if no task is waiting.
 fn delay_left(cx: &Context<'_>, id: &PathId) -> Duration {
     let entry = || cx.leader()?.queue_entry(cx.leader_now()?, id);
     entry().map_or(Duration::ZERO, |entry| entry.delay_left)
@@ -259,7 +260,8 @@ fn announce(cx: &mut Context<'_>, task: &Task, truth: &mut Truth) {
     });
 }
 
-/// Whether a task is launched beside one of another build, or by the upgrade of its app alone.
+/// Whether a task is launched alongside a task of another build, or by a rolling update of only its
+/// app.
 fn is_replacement(task: &Task, view: &AppView, alone: Option<&DeploymentView>) -> bool {
     let build = build_of(&task.definition.app);
     let is_other = |other: &Arc<Task>| is_alive(other) && build_of(&other.definition.app) != build;

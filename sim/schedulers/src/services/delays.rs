@@ -1,4 +1,5 @@
-//! Bounds for the backoff, from the ends of processes. It needs a run without faults.
+//! Checks bounds for the launch backoff, based on when processes exited. Only valid in a run
+//! without faults.
 
 use super::Verdict;
 use super::truth::Life;
@@ -8,16 +9,18 @@ use tepui_services::{Backoff, Version};
 /// The scheduler compares times in whole milliseconds.
 const RESOLUTION: Duration = Duration::from_millis(2);
 
-/// The failures of one app.
+/// The consecutive failures of one app.
 #[derive(Debug, Default)]
 pub(super) struct Streak {
-    /// A change that replaces the tasks ends the streak.
+    /// The configuration that the streak belongs to. A change that replaces the tasks resets the
+    /// streak.
     config: Version,
-    /// When a task last ended by itself, whether that counts or not.
+    /// When a task last exited on its own, whether or not that counts as a failure.
     ended_at: Option<Duration>,
     /// When the last failure that counts was reported, and the delay after it.
     delay: Option<(Duration, Duration)>,
-    /// The configuration that tasks are launched from, and how many have ended by themselves since.
+    /// The configuration that tasks are launched from, and how many of its tasks have exited on
+    /// their own.
     active: (Version, i32),
 }
 
@@ -31,14 +34,17 @@ impl Streak {
         }
     }
 
-    /// A task has ended by itself. `backoff` is `None` if its end may not count. Returns whether
-    /// the delay has grown.
+    /// Records that a task has exited on its own. `backoff` is `None` if the exit may not count as
+    /// a failure. Returns whether the delay has grown.
     pub fn on_end(&mut self, life: &Life, backoff: Option<Backoff>, now: Duration) -> bool {
         self.active.1 += 1;
         // Tasks that fail together count once.
         let previous = self.ended_at.replace(now);
         let is_retry = previous.is_none_or(|at| life.launched_at > at + RESOLUTION);
-        let Some(backoff) = backoff.filter(|_| is_retry && life.ended_at.is_some()) else {
+        if !is_retry || life.ended_at.is_none() {
+            return false;
+        }
+        let Some(backoff) = backoff else {
             return false;
         };
         let recent = self.delay.filter(|(at, _)| now - *at < backoff.max);
@@ -47,12 +53,13 @@ impl Streak {
         grown.is_some()
     }
 
-    /// A user's request may end the delay at any moment.
+    /// Stops enforcing the current delay, because a user's request may reset it at any moment.
     pub fn excuse(&mut self) {
         self.delay = None;
     }
 
-    /// `left` is the delay after the answer to a reset that was sent at `sent_at`.
+    /// Checks a backoff reset that was sent at `sent_at`. `left` is the remaining delay after its
+    /// response.
     pub fn on_reset(&mut self, sent_at: Duration, left: Duration) -> Verdict {
         self.excuse();
         if self.ended_at.is_some_and(|at| at >= sent_at) {
@@ -66,7 +73,8 @@ impl Streak {
         Ok(())
     }
 
-    /// The delay that is `left` is no longer than if each end had counted.
+    /// Checks that the remaining delay `left` is no longer than if every exit had counted as a
+    /// failure.
     pub fn limit(&self, backoff: Backoff, left: Duration) -> Verdict {
         let ends = self.active.1;
         let most = match ends {

@@ -10,7 +10,7 @@ use tepui_services::{
 
 const PROMISE: &str = "services.requests-achieve-their-purpose";
 
-/// Few, so that old versions are dropped.
+/// A small limit on stored versions, so that old versions are dropped.
 pub(super) const VERSIONS_MAX: usize = 5;
 
 type Apps = BTreeMap<PathId, Arc<App>>;
@@ -27,14 +27,14 @@ struct Snapshot {
 
 #[derive(Debug, Default)]
 pub(super) struct Effects {
-    /// `None` if the leader had writes that were not stored yet.
+    /// The state before the request, or `None` if the leader had writes that were not stored yet.
     before: Option<Snapshot>,
     /// The apps at the versions of the root group that users have seen.
     roots: BTreeMap<Version, Apps>,
     versions: BTreeMap<(PathId, Version), Arc<App>>,
 }
 
-/// What users set, without what the scheduler fills in.
+/// The fields that users set, without those that the scheduler fills in.
 fn settings(app: &App) -> impl PartialEq + std::fmt::Debug {
     (
         (app.instances, &app.env, &app.labels, &app.cmd, app.cpus),
@@ -72,7 +72,7 @@ impl Snapshot {
         tasks.filter(|task| is_selected(selection, task))
     }
 
-    /// Each changed app has one more version, and keeps its newest ones.
+    /// Checks that each changed app has one more version, and keeps its newest versions.
     fn versions_follow(&self, leader: &Services, changed: &Changed) -> Verdict {
         for app in &changed.deployment.apps {
             let (Some(after), id) = (&app.after, &app.id) else {
@@ -110,7 +110,10 @@ impl Effects {
     pub fn on_request(&mut self, cx: &Context<'_>, leader: &Services) {
         self.before = None;
         let root = PathId::root();
-        let Some(group) = leader.group(&root).filter(|_| cx.is_stored()) else {
+        if !cx.is_stored() {
+            return;
+        }
+        let Some(group) = leader.group(&root) else {
             return;
         };
         let views = leader.apps(&root);
@@ -131,7 +134,8 @@ impl Effects {
         });
     }
 
-    /// `is_guarded` tells that deployments may fail or be paused in this run.
+    /// Checks the effect of a request. `is_guarded` means that deployments may fail or be paused in
+    /// this run.
     pub fn on_answer(
         &self,
         cx: &Context<'_>,
@@ -157,7 +161,8 @@ impl Effects {
             (Request::Change { dry_run: true, .. }, _) => Ok(()),
             (Request::Change { change, .. }, Ok(Reply::Changed(changed))) => {
                 if is_guarded && matches!(change, Change::Rollback(_)) {
-                    // It skips the versions that were never approved.
+                    // The result is not predicted here, because a rollback skips the versions that
+                    // were never approved.
                     return Ok(());
                 }
                 self.on_changed(leader, before, change, changed)
@@ -202,7 +207,7 @@ impl Effects {
             true => vec![before.version],
             false => vec![plan.version, before.version],
         };
-        // A return, or a restart for a secret, may have come in between.
+        // A rollback, or a restart for a secret, may have happened in between.
         if !versions.starts_with(&expected_versions) {
             return Ok(());
         }
@@ -289,7 +294,9 @@ impl Effects {
             Change::ScaleGroup(group, factor) => {
                 for (_, app) in apps.iter_mut().filter(|(id, _)| group.contains(id)) {
                     let mut instances = (f64::from(app.instances) * factor.to_f64()).ceil() as u32;
-                    if let Some(rules) = app.autoscale.filter(|_| instances > 0) {
+                    if instances > 0
+                        && let Some(rules) = app.autoscale
+                    {
                         instances = instances.clamp(rules.min, rules.max);
                     }
                     Arc::make_mut(app).instances = instances;
@@ -300,7 +307,7 @@ impl Effects {
                 let mut all = before.deployments.iter().map(|one| &one.deployment);
                 for app in &all.find(|one| one.id == *id)?.apps {
                     match &app.before {
-                        Some(former) => apps.insert(app.id.clone(), Arc::clone(&former.app)),
+                        Some(previous) => apps.insert(app.id.clone(), Arc::clone(&previous.app)),
                         None => apps.remove(&app.id),
                     };
                 }

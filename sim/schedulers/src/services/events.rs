@@ -1,5 +1,5 @@
-//! A subscriber that follows the events has the same picture as a client that reads the state.
-//! This needs a leader without faults, because the events of an ending term may be lost.
+//! Checks that a subscriber to the events sees the same state as a client that reads it. This
+//! requires a leader without faults, because events may be lost at the end of a term.
 
 use super::Verdict;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +13,7 @@ const PROMISE: &str = "services.events-tell-the-state";
 pub(super) struct Subscriber {
     states: BTreeMap<TaskId, TaskState>,
     health: BTreeMap<TaskId, bool>,
-    /// Those that have begun and have not ended.
+    /// The deployments that have started and not finished.
     deployments: BTreeSet<DeploymentId>,
 }
 
@@ -36,7 +36,8 @@ impl Subscriber {
         }
     }
 
-    /// Call this only while the leader has released all its outputs.
+    /// Compares the state built from events with the leader's. Call this only when the leader has
+    /// released all its outputs.
     pub fn compare(&mut self, leader: &Services, views: &[AppView]) -> Verdict {
         for task in views.iter().flat_map(|view| view.tasks.values()) {
             let told = (self.states.get(&task.id), self.health.get(&task.id));

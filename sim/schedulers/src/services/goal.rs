@@ -1,4 +1,4 @@
-//! The state that must be reached after the healing.
+//! The state that must be reached after all faults are healed.
 
 use super::Context;
 use super::apps::build_of;
@@ -17,7 +17,8 @@ pub(super) fn difference(cx: &Context<'_>, leader: &Services) -> Option<String> 
     for view in leader.apps(&PathId::root()) {
         if let Some(found) = app_difference(cx, &view, agents) {
             let id = &view.definition.app.id;
-            // The leader's monotonic clock is not visible here. At its end, no backoff is left.
+            // The leader's monotonic clock is not visible here. Use its maximum, at which every
+            // backoff has expired.
             let now = Now {
                 mono: Time::ZERO + Duration::MAX,
                 wall: cx.wall(),
@@ -47,7 +48,7 @@ fn app_difference(cx: &Context<'_>, view: &AppView, agents: usize) -> Option<Str
         .count();
     if (serving, tasks.len()) != (wanted, wanted) {
         return Some(format!(
-            "{serving} of {} tasks serve, {wanted} are wanted",
+            "{serving} of {} tasks are ready, {wanted} are wanted",
             tasks.len()
         ));
     }
@@ -85,7 +86,7 @@ pub(super) fn remains(cx: &Context<'_>) -> Option<String> {
         .into_iter();
         kinds.any(|kind| key.starts_with(kind))
     };
-    // Records of volumes that no connected agent is known to have last for a day or more.
+    // Records of volumes that are on no connected agent are kept for a day or more.
     let leader = cx.leader()?;
     let mut deletions = leader.pending_deletions();
     let connected = cx.connected_agents();

@@ -1,5 +1,5 @@
-//! Changes of nested groups with dependencies, which the users' own apps do not have. They are made
-//! on a restored scheduler that is discarded afterwards.
+//! Tests changes to nested groups with dependencies, which the users' own apps do not have. They
+//! run on a restored scheduler that is discarded afterwards.
 
 use super::apps::{path, pick};
 use super::requests::forced;
@@ -31,7 +31,8 @@ fn group(id: &str, apps: Vec<App>, groups: Vec<GroupUpdate>) -> GroupUpdate {
     }
 }
 
-/// The group `/lab/NAME` with one app. One of the two depends on `after`, or on its app.
+/// The group `/lab/NAME` with one app. Either the group or the app depends on the group `after`, or
+/// on its app.
 fn tier(name: &str, after: Option<&str>, rng: &mut Rng) -> GroupUpdate {
     let mut app = App::new(path(&format!("/lab/{name}/app")));
     app.cmd = Some("sleep infinity".into());
@@ -79,8 +80,9 @@ impl Experiment<'_> {
         self.services.apps(&path("/lab")).len()
     }
 
-    /// The error describes what went wrong.
-    pub fn change_groups(&mut self, rng: &mut Rng) -> Result<(), String> {
+    /// Applies random changes to groups, and checks the results. The error describes what went
+    /// wrong.
+    pub(super) fn change_groups(&mut self, rng: &mut Rng) -> Result<(), String> {
         let mut names = ["a", "b", "c"];
         rng.shuffle(&mut names);
         let [first, second, third] = names;

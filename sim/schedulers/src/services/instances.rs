@@ -1,4 +1,5 @@
-//! An app has the wanted number of tasks, or is getting them, at every moment of a run.
+//! Checks that, at every moment of a run, each app has its target number of tasks or is converging
+//! to it.
 
 use super::Verdict;
 use super::apps::Behaviour;
@@ -22,7 +23,8 @@ fn count(view: &AppView, is_counted: impl Fn(&Task) -> bool) -> usize {
     view.tasks.values().filter(|task| is_counted(task)).count()
 }
 
-/// Call this only while the leader has nothing to do. It kills no surplus until `is_reconciled`.
+/// Checks the app's task counts. Call this only while the leader is idle. The leader kills no
+/// surplus tasks until `is_reconciled`.
 pub(super) fn check(leader: &Services, now: Now, view: &AppView, is_reconciled: bool) -> Verdict {
     let app = &view.definition.app;
     let wanted = view.instances as usize;
@@ -67,7 +69,7 @@ pub(super) fn check(leader: &Services, now: Now, view: &AppView, is_reconciled: 
 }
 
 impl Shortages {
-    /// Call this only in runs without faults.
+    /// Checks that missing tasks are launched promptly. Call this only in runs without faults.
     pub fn none_is_late(&mut self, leader: &Services, now: Now, view: &AppView) -> Verdict {
         let id = &view.definition.app.id;
         let earlier = self.0.remove(id);

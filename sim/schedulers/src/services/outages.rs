@@ -9,7 +9,7 @@ use tepui_core::model::TaskState;
 use tepui_services::{App, AppView, Task, Tasks, UnreachableStrategy};
 
 const PROMISE: &str = "services.unreachable-tasks-get-their-time";
-/// For the drift of the leader's clock, and for its tick.
+/// The tolerance for the drift of the leader's clock, and for its tick interval.
 const TOLERANCE: Duration = Duration::from_millis(200);
 
 /// Since when each task is reported as unreachable, without an interruption.
@@ -43,7 +43,7 @@ impl Outages {
         }
     }
 
-    /// No task is replaced or forgotten before its time.
+    /// Checks that no task is replaced or expunged before its time.
     pub fn none_is_early(
         &self,
         cx: &mut Context<'_>,
@@ -74,7 +74,7 @@ impl Outages {
         Ok(())
     }
 
-    /// No task still counts after its time.
+    /// Checks that no unreachable task still counts as an instance after its time.
     pub fn none_is_late(&self, view: &AppView, now: Duration) -> Verdict {
         let (inactive_after, expunge_after) = limits(&view.definition.app);
         let is_late = |task: &Task| {

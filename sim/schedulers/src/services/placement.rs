@@ -15,7 +15,7 @@ fn beside(constraint: &Constraint, agent: &Agent, others: &[&Agent]) -> usize {
     others.iter().filter(is_equal).count()
 }
 
-/// What is wrong with a task on `agent`, if equal tasks are on `others`.
+/// Finds a constraint that a task on `agent` would violate, given equivalent tasks on `others`.
 pub(super) fn broken_constraint(app: &App, agent: &Agent, others: &[&Agent]) -> Option<String> {
     let is_broken = |constraint: &&Constraint| {
         let value = agent.field(&constraint.field);
@@ -24,7 +24,7 @@ pub(super) fn broken_constraint(app: &App, agent: &Agent, others: &[&Agent]) -> 
         match constraint.operator {
             Operator::Unique => equal > 0,
             Operator::MaxPer => parameter.and_then(|most| most.parse().ok()) <= Some(equal),
-            // The users' patterns are plain texts.
+            // The users' patterns are literal strings.
             Operator::Like | Operator::Is | Operator::Equals => value != parameter,
             Operator::Unlike => value == parameter,
             Operator::Cluster => equal < others.len(),
@@ -38,7 +38,8 @@ pub(super) fn broken_constraint(app: &App, agent: &Agent, others: &[&Agent]) -> 
     Some(format!("a task on {} breaks {broken}", agent.hostname))
 }
 
-/// While all agents have room, `GROUP_BY` gives no rack more than its share of `total` tasks.
+/// Whether a task on `agent` exceeds its rack's share of `total` tasks. `GROUP_BY` must not allow
+/// that while all agents have capacity.
 pub(super) fn is_uneven(app: &App, agent: &Agent, others: &[&Agent], total: usize) -> bool {
     let is_plain = |one: &&Constraint| one.operator == Operator::GroupBy && one.value.is_none();
     let mut groupings = app.constraints.iter().filter(is_plain);
@@ -52,7 +53,7 @@ pub(super) fn listens_on(task: &TaskInfo) -> Option<u16> {
     port.parse().ok()
 }
 
-/// The port is among the task's resources, so no other task on the agent has it.
+/// Checks that the task's port is among its resources, so that no other task on the agent has it.
 pub(super) fn owns_its_port(task: &TaskInfo) -> Verdict {
     let port = u64::from(listens_on(task).unwrap_or(0));
     // The ports of a pod belong to its executor.

@@ -1,4 +1,4 @@
-//! Makes a pod of an app. Its container `main` does what the app's task would do.
+//! Converts an app to a pod. The pod's `main` container does what the app's task would do.
 
 use super::{Context, Verdict};
 use std::time::Duration;
@@ -11,10 +11,10 @@ use tepui_services::{
 };
 use tepui_sim::replicated::{Process, Program};
 
-/// The end of the id of the container without a port.
+/// The id suffix of the sidecar container, which has no port.
 pub(super) const SIDE: &str = "_side";
 
-/// Call [`arrange`] afterwards.
+/// Converts the app to a pod. Call [`arrange`] afterwards.
 pub(super) fn convert(app: &mut App) {
     let main = PodContainer::new("main");
     let side = PodContainer::new("side");
@@ -40,7 +40,7 @@ pub(super) fn convert(app: &mut App) {
     app.pod = Some(Box::new(pod));
 }
 
-/// Gives the container `side` a health check, which its executor makes.
+/// Gives the `side` container a health check, which its executor runs.
 pub(super) fn check_side(app: &mut App) {
     if let Some(pod) = &mut app.pod {
         pod.containers[1].has_health_check = true;
@@ -79,7 +79,7 @@ pub(super) fn healthy_program() -> Program {
     }
 }
 
-/// No instance is healthy once the leader shows that its checked container has ended.
+/// Checks that no instance is healthy once the leader shows that its checked container has exited.
 pub(super) fn checks_end_with_containers(cx: &mut Context<'_>, view: &AppView) -> Verdict {
     for task in view.tasks.values() {
         let has_ended = task

@@ -1,4 +1,4 @@
-//! What the users request.
+//! Generates the users' random requests.
 
 use super::adaptive;
 use super::apps::{self, Behaviour, IDS, instances_max, path, pick};
@@ -36,7 +36,7 @@ fn put(apps: Vec<App>) -> Change {
     }
 }
 
-/// The users leave the choice of service ports to the scheduler.
+/// The app as users would write it, leaving the choice of service ports to the scheduler.
 fn as_written(stored: &App) -> App {
     let mut app = stored.clone();
     app.ports[0].service_port = 0;
@@ -85,7 +85,7 @@ impl Requests {
             if self.is_unchecked {
                 app.health_checks.clear();
             }
-            // Canaries and returns need a version that has served.
+            // Canaries and rollbacks require a version that has been ready.
             let is_good = self.is_adaptive && self.rng.chance(3, 4);
             return self.rebuilt(app, if is_good { Behaviour::Good } else { behaviour });
         };
@@ -102,7 +102,7 @@ impl Requests {
         }
     }
 
-    /// Often deploys another build by force while an upgrade has a canary that has started.
+    /// Often forces the deployment of another build while a rolling update has a running canary.
     pub fn supersede(&mut self, leader: &Services) -> Option<Request> {
         let has_canary = |view: &AppView| {
             let tasks = || view.tasks.values();
@@ -252,7 +252,8 @@ impl Requests {
             if !works(app) || !are_good {
                 let mut app = as_written(app);
                 app.instances = app.instances.min(instances_max(&app));
-                // It may have to wait for disk space, and must not return to a bad build then.
+                // The good build may have to wait for disk space, and must not be rolled back to a
+                // bad build meanwhile.
                 (app.rollout.deadline, app.rollout.auto_revert) = (None, false);
                 repaired.push(self.rebuilt(app, Behaviour::Good));
             }

@@ -1,7 +1,7 @@
 //! The rules for one launch and for one kill.
 //!
-//! The limits are computed here, from the definitions alone. Which tasks serve is taken from the
-//! truth: a task counts only if its process has started and has passed its checks.
+//! The limits are computed here, from the definitions alone. Readiness comes from the ground truth:
+//! a task counts only if its process has started and has passed its checks.
 
 use super::Verdict;
 use super::apps::build_of;
@@ -44,7 +44,8 @@ impl Scene<'_> {
         let is_restarted = self.truth.restarted.contains(&self.wanted.id)
             && task.definition.version < self.view.definition.restarted_at;
         let app = &task.definition.app;
-        // Such a task may have received the value of a secret that the app has left.
+        // A task of a rolled-back configuration may have received a secret value that the app no
+        // longer uses.
         let config = (app.id.clone(), task.definition.last_config_change_at);
         if task.is_outdated && self.truth.undone.contains(&config) {
             return false;
@@ -53,13 +54,14 @@ impl Scene<'_> {
         build_of(app) == build_of(self.wanted) && app.ports == self.wanted.ports && !is_restarted
     }
 
-    /// [`Self::misplace`] has checked the mark. Only runs with maintenance have evacuations.
+    /// Whether the task is allowed to move. [`Self::misplace`] has already checked the mark. Only
+    /// runs with maintenance have evacuations.
     fn may_move(&self, task: &Task) -> bool {
         task.is_misplaced || (task.is_evacuating && !self.truth.is_steady)
     }
 
-    /// The leader has marked the task as one that breaks a constraint. The task that it conflicts
-    /// with may have been given up later in the same step, so the `earlier` ones count too.
+    /// Checks a task that the leader has marked as violating a constraint. The conflicting task may
+    /// have been given up later in the same step, so the `earlier` tasks count too.
     pub fn misplace(&self, task: &Task, earlier: &Tasks) -> Verdict {
         let app = &task.definition.app;
         let is_equal = |other: &&Arc<Task>| {
@@ -97,7 +99,8 @@ impl Scene<'_> {
 
     pub fn launch(&self, task: &Task) -> Verdict {
         let is_latest = task.definition.version == self.view.definition.version;
-        // While an upgrade is held, lost tasks are launched from a version that has served.
+        // While a rolling update is held, lost tasks are relaunched from a version that has been
+        // ready.
         let config = (
             self.wanted.id.clone(),
             self.view.definition.last_config_change_at,
@@ -145,7 +148,8 @@ impl Scene<'_> {
             return Err(("services.no-needless-restart", found));
         }
         let over = percent(self.wanted.upgrade.maximum_over_capacity);
-        let spare = usize::from(!self.wanted.is_resident());
+        // A rolling update needs one extra task to make progress, except with volumes.
+        let spare = if self.wanted.is_resident() { 0 } else { 1 };
         let most = (instances * (100 + over) / 100).max(self.min_healthy(instances) + spare);
         let present = self.count(|task| !task.is_inactive);
         if self.is_upgrading() && present > most {
@@ -164,14 +168,18 @@ impl Scene<'_> {
             let before = other.before.as_ref().map(|before| build_of(&before.app));
             let served = self.truth.have_served(after);
             if before != Some(build_of(after)) && served < after.instances as usize {
-                let found = format!("it starts while {served} tasks of {} have served", other.id);
+                let found = format!(
+                    "it starts while {served} tasks of {} have been ready",
+                    other.id
+                );
                 return Err(("services.deployments-keep-their-order", found));
             }
         }
         Ok(())
     }
 
-    /// Of equal tasks, one that does not serve is killed first. Then `killSelection` decides.
+    /// Checks the choice of the killed task. Among equivalent tasks, one that is not ready goes
+    /// first. Then `killSelection` decides.
     pub fn selection(&self, task: &Task, earlier: &Tasks) -> Verdict {
         let is_chosen = matches!(task.kill, Some(KillCause::Scaled | KillCause::Replaced));
         let mut constraints = self.wanted.constraints.iter();
@@ -254,7 +262,7 @@ impl Scene<'_> {
         };
         let left = self.count(serves);
         let is_double = self.wanted.every_agent && task.is_misplaced;
-        // The step that kills the task may also have learnt that it does not serve any more.
+        // The step that kills the task may also have learnt that it is no longer ready.
         let has_served = before.is_serving() && task.reported == TaskState::Running;
         if !has_served || task.is_healthy() == Some(false) || is_double {
             return Ok(());

@@ -1,6 +1,6 @@
-//! The timeouts of tasks pass at their times, and no sooner, by the leader's own clocks.
+//! Checks that task timeouts expire on time and no earlier, according to the leader's own clocks.
 //!
-//! A new leader begins each wait again, apart from those of the unreachable strategy.
+//! A new leader restarts each timeout, except for those of the unreachable strategy.
 
 use super::Verdict;
 use super::outages::limits;
@@ -16,7 +16,7 @@ use tepui_services::{AppView, CheckId, Config, KillCause, Task, Tasks};
 const EARLY: &str = "services.nothing-is-early";
 const LATE: &str = "services.nothing-is-late";
 
-/// For the time between a step and the release of its outputs, and for rounding.
+/// The tolerance for the time between a step and the release of its outputs, and for rounding.
 pub(super) const SLACK: Duration = Duration::from_millis(200);
 /// A new subscription postpones timeouts for at most this long, until tasks are reconciled.
 pub(super) const RECONCILED_AFTER: Duration = Duration::from_secs(11);
@@ -31,17 +31,17 @@ const KILL_REPEATED_AFTER: Duration = Duration::from_secs(60);
 struct Watch {
     /// When the task entered its state. `Staging` and `Starting` count as one.
     since: Time,
-    /// Since when it has run and passed its health checks.
+    /// Since when the task has been running and passing its health checks.
     up_since: Option<Time>,
-    /// Whether clients may have used it when its kill was announced.
+    /// Whether clients may have been using the task when its kill was announced.
     must_drain: bool,
-    /// Whether a load balancer was registered then.
+    /// Whether a load balancer was registered when the kill was announced.
     is_balanced: bool,
     /// The latest probes in this state.
     probed_at: BTreeMap<CheckId, Time>,
 }
 
-/// What one leader has shown and done. Create a new value for each leader.
+/// The observed timestamps of one leader. Create a new value for each leader.
 #[derive(Debug, Default)]
 pub(super) struct Timeouts {
     config: Config,
@@ -153,7 +153,7 @@ impl Timeouts {
             && task.unreachable_since.is_some_and(|at| at <= now.wall)
             && let Some(waited) = unreachable_for(task, now)
         {
-            // The time may have been taken by an earlier leader whose clock was ahead.
+            // The timestamp may come from an earlier leader whose clock was ahead.
             let waited = waited.max(now.mono.since(watch.since));
             not_early(task, "is replaced", waited, limits(&view.definition.app).0)?;
         }
@@ -177,8 +177,8 @@ impl Timeouts {
         Ok(())
     }
 
-    /// The leader has sent a kill. `task` is `None` for one that it does not list.
-    /// `confirmed_for` is the time since the load balancer has confirmed the task's removal.
+    /// Called when the leader sends a kill. `task` is `None` if the leader does not list it.
+    /// `confirmed_for` is the time since the load balancer confirmed the task's removal.
     pub fn on_kill(
         &mut self,
         now: Now,
@@ -206,7 +206,7 @@ impl Timeouts {
         }
     }
 
-    /// Call this when [`Tenure::on_step`] allows it.
+    /// Checks that no timeout is overdue. Call this when [`Tenure::on_step`] allows it.
     pub fn none_is_late(&self, now: Now, view: &AppView) -> Verdict {
         let is_reconciled = self.tenure.subscribed_for(now) > RECONCILED_AFTER;
         for task in view.tasks.values() {

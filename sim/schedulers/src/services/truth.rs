@@ -1,4 +1,4 @@
-//! What really happened to the tasks, and what the users have asked for.
+//! The ground truth: what really happened to the tasks, and what the users have requested.
 
 use super::apps::{Behaviour, WARM_UP, build_of};
 use super::effects::is_selected;
@@ -20,11 +20,11 @@ const START_DELAY: Duration = Duration::from_millis(300);
 
 #[derive(Debug)]
 pub(super) struct Life {
-    /// The definition that it was launched from.
+    /// The definition that the task was launched from.
     pub app: Arc<App>,
     pub version: Version,
     pub needs_readiness: bool,
-    /// For how long it must run before it counts, because it replaces a task.
+    /// How long the task must run before it counts as a replacement.
     pub trial: Duration,
     pub launched_at: Duration,
     pub started_at: Option<Duration>,
@@ -32,24 +32,25 @@ pub(super) struct Life {
     pub was_healthy: bool,
     pub was_ready: bool,
     pub failed_probes: u32,
-    /// The failures in a row that must count, because the grace period was over.
+    /// Consecutive check failures that must count, because the grace period was over.
     pub failed_after_grace: u32,
-    /// The failures in a row that may count.
+    /// Consecutive check failures that may count, because they were near the end of the grace
+    /// period.
     pub failed_near_grace: u32,
-    /// Whether its process has exited with an error.
+    /// Whether the task's process has exited with an error.
     pub has_crashed: bool,
-    /// How many of its next health checks fail.
+    /// How many of the task's next health checks fail.
     pub hiccups: u32,
     /// Whether this one task has stopped answering.
     pub is_stuck: bool,
     /// Whether a container with a health check has exited.
     pub has_lost_check: bool,
-    /// When a leader first showed it as being killed.
+    /// When a leader first showed the task as being killed.
     pub announced_at: Option<Duration>,
 }
 
 impl Life {
-    /// Whether the task has ever been fit to serve.
+    /// Whether the task has ever been ready.
     pub fn has_served(&self) -> bool {
         let is_healthy = self.was_healthy || self.app.health_checks.is_empty();
         self.started_at.is_some() && is_healthy && (self.was_ready || !self.needs_readiness)
@@ -59,7 +60,8 @@ impl Life {
         self.started_at.map_or(Duration::ZERO, |at| now - at)
     }
 
-    /// After how many failures in a row the scheduler's health check kills it. Zero for never.
+    /// The number of consecutive health check failures after which the scheduler kills the task.
+    /// Zero means never.
     pub fn failures_max(&self) -> u32 {
         let mut checks = self.app.health_checks.iter();
         let check = checks.find(|check| !check.protocol.is_by_agent());
@@ -101,7 +103,7 @@ impl Life {
 pub(super) struct Truth {
     /// Whether the run has no faults.
     pub is_calm: bool,
-    /// Whether at most agents fail, and none is due for maintenance.
+    /// Whether only agents can fail, and none is due for maintenance.
     pub is_steady: bool,
     pub min_uptime: Duration,
     pub lives: BTreeMap<TaskId, Life>,
@@ -153,7 +155,7 @@ impl Truth {
         self.doomed.contains(&task.id) || killing.any(|selection| is_selected(selection, task))
     }
 
-    /// Whether the scheduler may count the task as serving.
+    /// Whether the scheduler may count the task as ready.
     pub fn may_serve(&self, task_id: &TaskId, now: Duration) -> bool {
         self.lives.get(task_id).is_some_and(|life| {
             let is_long_gone = life.ended_at.is_some_and(|at| at + REPORT_DELAY < now);
@@ -161,16 +163,16 @@ impl Truth {
         })
     }
 
-    /// Whether the scheduler may assume that the task has run for its whole trial. With faults, the
-    /// end of a process may be reported at any later time.
+    /// Whether the scheduler may assume that the task has run for its minimum uptime. With faults,
+    /// the exit of a process may be reported arbitrarily late.
     pub fn has_lasted(&self, life: &Life, now: Duration) -> bool {
-        let reported = life.ended_at.filter(|_| self.is_calm);
+        let reported = if self.is_calm { life.ended_at } else { None };
         let until = reported.map_or(now, |at| now.min(at + REPORT_DELAY));
         // The leader's clock may drift.
         life.age(until) >= life.trial.mul_f64(0.99)
     }
 
-    /// How many tasks of the app's build have ever been fit to serve.
+    /// How many tasks of the app's build have ever been ready.
     pub fn have_served(&self, app: &App) -> usize {
         let lives = self.lives.values().filter(|life| life.has_served());
         lives
@@ -192,7 +194,7 @@ impl Truth {
         Ok(())
     }
 
-    /// Checks what a deployment that has succeeded has achieved.
+    /// Checks that a successful deployment has reached its goal.
     pub fn on_success(&self, cx: &Context<'_>, deployment: &Deployment) -> Verdict {
         const PROMISE: &str = "services.deployments-end-when-done";
         for app in &deployment.apps {
@@ -203,9 +205,14 @@ impl Truth {
                 && has_fixed_size(after)
                 && self.have_served(after) < after.instances as usize
             {
-                return Err((PROMISE, format!("too few tasks of {} have served", app.id)));
+                return Err((
+                    PROMISE,
+                    format!("too few tasks of {} have been ready", app.id),
+                ));
             }
-            if let Some(after) = app.after.as_ref().filter(|_| before != build) {
+            if before != build
+                && let Some(after) = app.after.as_ref()
+            {
                 self.have_lasted(&after.app, cx.now())?;
             }
             let mut actions = deployment
@@ -222,15 +229,18 @@ impl Truth {
                     && (Some(build_of(&life.app)) != build || Some(life.version) < restarted_at)
             };
             // With faults, a task that was given up may still run.
-            let mut running = cx.processes().keys().filter(|_| self.is_calm && ends_tasks);
-            if let Some(id) = running.find(|id| self.lives.get(*id).is_some_and(is_old)) {
+            let mut running = cx.processes().keys();
+            if self.is_calm
+                && ends_tasks
+                && let Some(id) = running.find(|id| self.lives.get(*id).is_some_and(is_old))
+            {
                 return Err((PROMISE, format!("{id} still runs")));
             }
         }
         Ok(())
     }
 
-    /// Makes a check of a task. Returns whether it passes.
+    /// Runs a check against a task. Returns whether it passes.
     pub fn probe(&mut self, cx: &mut Context<'_>, probe: &Probe) -> bool {
         let task_id = &probe.id.task_id;
         let check = probe.id.check;

@@ -1,5 +1,5 @@
-//! Users who change apps at random until the healing. Then they deploy builds that work, wait until
-//! all tasks serve, and remove everything.
+//! Simulated users who change apps at random until all faults are healed. They then deploy working
+//! builds, wait until all tasks are ready, and remove everything.
 
 mod ending;
 
@@ -26,7 +26,7 @@ use tepui_services::{
 };
 use tepui_sim::replicated::{Process, Users};
 
-/// What a scenario may set.
+/// The settings that a scenario can change.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Settings {
     /// The mean time between two requests.
@@ -42,9 +42,10 @@ pub(crate) struct Settings {
     unchecked: u64,
     /// For how long a task without health checks must run before it replaces another one.
     min_uptime: Duration,
-    /// Users also guard upgrades, scale by load, move tasks, and resize and take back volumes.
+    /// Users also use canaries, deadlines and autoscaling, move tasks, and resize and recover
+    /// volumes.
     adaptive: bool,
-    /// Users also make each of the [`experiments`] once, at the start.
+    /// Users also run each of the [`experiments`] once, at the start.
     experiments: bool,
 }
 
@@ -67,7 +68,8 @@ impl Default for Settings {
 pub(crate) struct Deployers {
     settings: Settings,
     rng: Rng,
-    /// For the experiments on successors, so that they do not change the run.
+    /// A separate random stream for the checks on restored schedulers, so that they do not change
+    /// the run.
     checks: Rng,
     requests: Requests,
     truth: Truth,
@@ -75,14 +77,14 @@ pub(crate) struct Deployers {
     decisions: Decisions,
     effects: Effects,
     launch_timeout: Duration,
-    /// The users send one request at a time.
+    /// The pending request. The users send one request at a time.
     open: Option<(u64, Request)>,
     /// When the last request was sent.
     sent_at: Duration,
     /// Whether the last request may cancel deployments.
     may_cancel: bool,
     healed_at: Option<Duration>,
-    /// Whether all apps have served after the healing.
+    /// Whether all apps have been ready since all faults were healed.
     has_converged: bool,
 }
 
@@ -122,7 +124,8 @@ impl Deployers {
             Some(life) if self.rng.chance(1, 2) => life.hiccups = 2,
             Some(life) if self.rng.chance(1, 2) => life.is_stuck = true,
             _ if is_web && task_id.as_str().ends_with(pods::SIDE) => cx.end_process(task_id, 0),
-            // A pod would go on without its main container if that ended with success.
+            // A pod would keep running without its main container if that container exited
+            // successfully.
             _ if Task::instance_of(task_id) != *task_id => cx.end_process(task_id, 1),
             _ => cx.end_process(task_id, self.rng.below(2) as i32),
         }
@@ -208,7 +211,10 @@ impl Deployers {
         }
         let life = self.truth.lives.get(task_id);
         let times = life.and_then(|life| life.announced_at).zip(task.started_at);
-        let Some((announced_at, started_at)) = times.filter(|_| self.settings.calm) else {
+        if !self.settings.calm {
+            return;
+        }
+        let Some((announced_at, started_at)) = times else {
             return;
         };
         let drained = cx.now() - announced_at;
@@ -258,7 +264,7 @@ impl Users for Deployers {
 
     fn new(settings: &Settings, rng: Rng) -> Deployers {
         let is_unchecked = rng.fork("unchecked").below(100) < settings.unchecked;
-        // The short one passes before the masters notice that an agent is cut off.
+        // The short timeout expires before the masters notice that an agent is cut off.
         let launch_timeout = pick(&mut rng.fork("launch timeout"), &[4, 30]);
         let mut decisions = Decisions::default();
         decisions.adaptive = (settings.adaptive).then(|| Adaptive::new(&rng));
@@ -320,7 +326,10 @@ impl Users for Deployers {
         if let Some(adaptive) = &mut self.decisions.adaptive {
             adaptive.secrets.on_wake(cx);
         }
-        let Some(leader) = cx.leader().filter(|_| self.open.is_none()) else {
+        if self.open.is_some() {
+            return;
+        }
+        let Some(leader) = cx.leader() else {
             return;
         };
         if cx.is_stored() {
@@ -485,6 +494,6 @@ impl Users for Deployers {
             return goal::remains(cx).or_else(adaptive);
         }
         let difference = self.difference(cx, cx.leader()?);
-        difference.or_else(|| Some("the users have not seen all apps serve".into()))
+        difference.or_else(|| Some("the users have not seen all apps ready".into()))
     }
 }

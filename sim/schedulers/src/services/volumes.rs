@@ -1,4 +1,4 @@
-//! The volumes that contain data, which must neither be destroyed nor be left for new ones.
+//! Tracks the volumes that contain data. They must not be destroyed, or abandoned for new volumes.
 
 use super::apps::path;
 use super::{Context, Verdict};
@@ -27,8 +27,8 @@ fn ids(resources: &Resources) -> impl Iterator<Item = String> {
     volumes.map(|volume| volume.id.to_string())
 }
 
-/// A volume that stays until a user wipes it: one that its app has given up before it was seen, or
-/// whose host was away when it left its app.
+/// Finds a volume that stays until a user wipes it: its app gave it up before it was seen, or its
+/// host was away when it was detached.
 pub(super) fn left_over(cx: &mut Context<'_>, leader: &Services) -> Option<Arc<str>> {
     if let Some(stray) = leader.strays().pop() {
         if stray.is_disputed {
@@ -49,10 +49,13 @@ impl Volumes {
         self.surplus.clear();
     }
 
-    /// Volumes become precious once the scheduler has stored that a task ran on them.
+    /// Marks volumes as containing data once the scheduler has stored that a task ran on them.
     pub fn watch(&mut self, cx: &Context<'_>, leader: &Services) {
         let db = leader.app(&path("/shop/db"));
-        let Some(db) = db.filter(|_| !self.is_wiping) else {
+        if self.is_wiping {
+            return self.give_up();
+        }
+        let Some(db) = db else {
             return self.give_up();
         };
         if cx.is_stored() {
@@ -63,7 +66,7 @@ impl Volumes {
         }
     }
 
-    /// The leader has decided to launch the task.
+    /// Called when the leader has decided to launch the task.
     pub fn on_placed(&mut self, task: &Task) {
         let app = &task.definition.app;
         let is_new = task.reservation.as_deref() == Some(task.id.as_str());
@@ -91,7 +94,7 @@ impl Volumes {
         Ok(())
     }
 
-    /// No two processes have one volume.
+    /// Checks that no two processes use the same volume.
     pub fn on_process_start(&self, cx: &mut Context<'_>, process: &Process) -> Verdict {
         let task = &process.task;
         for own in ids(&task.resources) {

@@ -26,7 +26,9 @@ pub(super) fn request(request: &Request) -> String {
         Request::ResetDelay(id) => format!("reset the delay of {id}"),
         Request::Subscribe(url) => format!("subscribe {url}"),
         Request::Unsubscribe(url) => format!("unsubscribe {url}"),
-        Request::Guarded { change: what, .. } => format!("{}, with limited rights", change(what)),
+        Request::Guarded { change: what, .. } => {
+            format!("{}, with limited permissions", change(what))
+        }
         other => format!("{other:?}"),
     }
 }

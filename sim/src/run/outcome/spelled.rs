@@ -1,4 +1,4 @@
-//! Traces a run, and writes its random faults as the steps of a scenario.
+//! Traces a run, and converts its random faults into explicit scenario steps.
 
 use crate::explain::traced;
 use crate::node::{NodeIndex, Role};
@@ -10,8 +10,8 @@ use tepui_core::message::operator::Amount;
 use tepui_explain::Filter;
 use tepui_explain::shrink::Drawn;
 
-/// The kinds of random faults that do something which no step can do.
-const UNSPELLED: [&str; 6] = [
+/// The kinds of random faults that cannot be expressed as steps.
+const WITHOUT_STEP: [&str; 6] = [
     "lossy",
     "forget",
     "teardown",
@@ -21,7 +21,7 @@ const UNSPELLED: [&str; 6] = [
 ];
 
 impl Plan {
-    /// The variants and the random faults of a seed.
+    /// The variants and the random faults that a seed selects.
     #[must_use]
     pub fn drawn(&self, seed: u64) -> Drawn {
         let tracer = Tracer::new(Trace::default());
@@ -41,7 +41,9 @@ impl Plan {
         Drawn {
             variants: self.of_seed(seed).active.clone(),
             steps: steps.collect(),
-            other_kinds: Vec::from_iter(UNSPELLED.into_iter().filter(happened).map(String::from)),
+            other_kinds: Vec::from_iter(
+                WITHOUT_STEP.into_iter().filter(happened).map(String::from),
+            ),
         }
     }
 }
@@ -76,14 +78,15 @@ impl Run<'_> {
         self.world.nodes.iter().map(|node| node.name.as_str())
     }
 
-    /// Records the step that does what a random fault does now. `@` stands for the nodes.
+    /// Records the step that is equivalent to the current random fault. `@` in `action` is replaced
+    /// by the nodes.
     pub(in crate::run) fn spell(&self, action: &str, nodes: &[NodeIndex], lasts: Option<Duration>) {
         self.spell_at(self.world.now, action, nodes, lasts);
     }
 
     /// As [`Self::spell`], for the request that undoes a random one after some time.
     pub(in crate::run) fn spell_undo(&self, action: &str, nodes: &[NodeIndex], at: SimTime) {
-        // The healing undoes only random requests, so a step must come before it.
+        // Healing only undoes random requests, so an explicit undo step must run before it.
         let healing = self.plan.scenario.heals_at();
         let last = SimTime::ZERO + healing.saturating_sub(Duration::from_millis(1));
         self.spell_at(at.min(last).max(self.world.now), action, nodes, None);
@@ -136,7 +139,7 @@ impl Run<'_> {
         self.spell_undo(&step(""), &[], end);
     }
 
-    /// Ends the last partition that was recorded without a duration.
+    /// Sets the duration of the last partition that was recorded without one.
     pub(in crate::run) fn spell_healing(&self) {
         self.world.observer.timeline.tracer.with(|trace| {
             let mut steps = trace.spelled.iter_mut().rev();
@@ -155,7 +158,8 @@ impl Run<'_> {
         });
     }
 
-    /// Names leaders by their role, because other seeds elect other nodes.
+    /// Formats nodes as a target. Leaders are written as `leader`, because other seeds elect other
+    /// nodes.
     fn as_target(&self, nodes: &[NodeIndex]) -> String {
         let founders = self.plan.scenario.cluster.masters as usize;
         let name = |index: &NodeIndex| {

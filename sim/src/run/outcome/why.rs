@@ -1,12 +1,12 @@
-//! Asks the leader why schedulers still wait, as `tepui why` does.
+//! Queries the leader for why schedulers are still waiting, as `tepui why` does.
 
-use crate::framework::{Known, LogicSpec};
+use crate::framework::{BuiltIn, LogicSpec};
 use crate::machine::{SimNode, Spec};
 use crate::run::Run;
 use tepui_core::allocator::Wanted;
 use tepui_core::master::leading::Waiting;
 
-/// The most schedulers that are asked about, and that are named as running tasks.
+/// The maximum number of schedulers that are explained, and that are listed as running tasks.
 const SCHEDULERS_MAX: usize = 3;
 
 /// The main reason why one scheduler waits.
@@ -19,7 +19,8 @@ pub struct Why {
 }
 
 impl Run<'_> {
-    /// Replicated schedulers are left out: their users put the scheduler's own answer into theirs.
+    /// Explains why schedulers are waiting. Replicated schedulers are skipped, because their users
+    /// already report the scheduler's own explanation.
     pub(super) fn why(&self) -> Vec<Why> {
         let Some(leader) = self.leader().map(|leader| self.world.node(leader)) else {
             return Vec::new();
@@ -36,9 +37,9 @@ impl Run<'_> {
             };
             framework.missing()?;
             let task = match &spec.logic {
-                LogicSpec::Known(Known::Service(config)) => Some(&config.task),
-                LogicSpec::Known(Known::Batch(config, _)) => Some(&config.task),
-                LogicSpec::Known(Known::Execute(config)) => Some(&config.task),
+                LogicSpec::BuiltIn(BuiltIn::Service(config)) => Some(&config.task),
+                LogicSpec::BuiltIn(BuiltIn::Batch(config, _)) => Some(&config.task),
+                LogicSpec::BuiltIn(BuiltIn::Execute(config)) => Some(&config.task),
                 _ => None,
             };
             let waiting = Waiting {

@@ -1,7 +1,7 @@
 //! Builds the frameworks of a plan from the scenario's workload.
 
 use super::{Builder, Framework};
-use crate::framework::{FrameworkSpec, Known, LogicSpec, reserver};
+use crate::framework::{BuiltIn, FrameworkSpec, LogicSpec, reserver};
 use crate::replicated::ReplicatedLogic;
 use crate::run::replicated;
 use crate::scenario::{self, Bad, BadSetting, FrameworkSettings, Workload, numbered};
@@ -16,7 +16,7 @@ use tepui_core::resources::{Resources, Role};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler;
 
-/// The default of `tepui service` and `tepui cron`.
+/// The default failover timeout of `tepui service` and `tepui cron`.
 const FAILOVER_TIMEOUT: Span = Span(Duration::from_secs(604_800));
 
 impl Builder<'_> {
@@ -79,7 +79,7 @@ impl Builder<'_> {
         let (name, count, role, logic) = match entry {
             Workload::Apps(a) => (&a.name, a.schedulers, &a.role, read_apps(all, a, directory)),
             Workload::Jobs(j) => (&j.name, j.schedulers, &j.role, read_jobs(all, j, directory)),
-            _ => unreachable!("the caller looked"),
+            _ => unreachable!("the caller checked the workload's kind"),
         };
         let framework = FrameworkSettings {
             role: role.clone(),
@@ -170,7 +170,7 @@ impl Builder<'_> {
         };
         let config: service::Config = self.vary(name, &base, &entry.settings, |v| &v.service)?;
         config.validate().map_err(|why| self.bad(name, why))?;
-        Ok(LogicSpec::Known(Known::Service(config)))
+        Ok(LogicSpec::BuiltIn(BuiltIn::Service(config)))
     }
 
     fn batch(&self, name: &str, entry: &scenario::Batch) -> Result<LogicSpec, Bad> {
@@ -189,7 +189,7 @@ impl Builder<'_> {
         let config: batch::Config = self.vary(name, &base, &entry.settings, |v| &v.batch)?;
         config.validate().map_err(|why| self.bad(name, why))?;
         let jobs = Rng::from_seed(0, name);
-        Ok(LogicSpec::Known(Known::Batch(config, jobs)))
+        Ok(LogicSpec::BuiltIn(BuiltIn::Batch(config, jobs)))
     }
 
     fn execute(&self, name: &str, entry: &scenario::Execute) -> Result<LogicSpec, Bad> {
@@ -200,7 +200,7 @@ impl Builder<'_> {
         };
         let config: execute::Config = self.apply(name, &base, &entry.settings)?;
         config.validate().map_err(|why| self.bad(name, why))?;
-        Ok(LogicSpec::Known(Known::Execute(config)))
+        Ok(LogicSpec::BuiltIn(BuiltIn::Execute(config)))
     }
 
     fn reserver(&self, name: &str, entry: &scenario::Reserver) -> Result<LogicSpec, Bad> {
@@ -215,7 +215,7 @@ impl Builder<'_> {
             return Err(self.bad(name, why));
         }
         let dice = Rng::from_seed(0, name);
-        Ok(LogicSpec::Known(Known::Reserver(config, dice)))
+        Ok(LogicSpec::BuiltIn(BuiltIn::Reserver(config, dice)))
     }
 
     fn own(&self, name: &str, entry: &scenario::OwnScheduler) -> Result<LogicSpec, Bad> {

@@ -29,7 +29,7 @@ struct Field {
 }
 
 impl Field {
-    /// `text` is `*` or a number.
+    /// Builds a cron field from `text`, which is `*` or a number.
     fn plain(text: &str) -> Field {
         let values = match text.parse() {
             Ok(value) => BTreeSet::from([value]),
@@ -39,7 +39,7 @@ impl Field {
         Field { text, values }
     }
 
-    /// `names` are those of the values from `min` on.
+    /// Draws a random cron field. `names` are the names of the values, starting at `min`.
     fn draw(rng: &mut Rng, min: i64, max: i64, names: &[&str]) -> Field {
         let mut items = Vec::new();
         let mut values = BTreeSet::new();
@@ -76,7 +76,7 @@ fn draw_fields(rng: &mut Rng) -> [Field; 5] {
         Field::draw(rng, 1, 12, &MONTHS),
         Field::draw(rng, 0, 7, &WEEKDAYS),
     ];
-    // Clocks are changed at these hours.
+    // Prefer the hours at which daylight saving time starts or ends.
     if rng.chance(1, 2) {
         let hour = *pick(rng, &["1", "2", "3", "*"]);
         fields[1] = Field::plain(hour);
@@ -86,7 +86,7 @@ fn draw_fields(rng: &mut Rng) -> [Field; 5] {
             *field = Field::plain("*");
         }
     }
-    // Otherwise the line might never match.
+    // Keep a day that every month has, or the cron line might never match.
     if fields[2].values.first() > Some(&28) {
         fields[3] = Field::plain("*");
     }

@@ -1,16 +1,16 @@
-//! Dates from 2026 on, by counting months.
+//! Date arithmetic from 2026 on, implemented by counting months.
 
 use crate::jobs::series::{DAY, NEW_YEAR};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Date {
-    /// Since January 2026.
+    /// Months since January 2026.
     months: i64,
-    /// From 1.
+    /// The day of the month, starting at 1.
     pub day: i64,
 }
 
-/// Right until the year 2099.
+/// The number of days in a month. Correct until the year 2099.
 fn length_of(months: i64) -> i64 {
     match months % 12 + 1 {
         2 if (2026 + months / 12) % 4 == 0 => 29,
@@ -46,13 +46,13 @@ impl Date {
         self.months % 12 + 1
     }
 
-    /// Sunday is 0.
+    /// The day of the week, where Sunday is 0.
     pub fn weekday(self) -> i64 {
         // 1 January 1970 was a Thursday.
         (self.midnight() / DAY + 4) % 7
     }
 
-    /// A day that the month does not have becomes its last day.
+    /// Adds `count` months. A day that the target month lacks becomes its last day.
     pub fn months_later(self, count: i64) -> Date {
         let months = self.months + count;
         let day = self.day.min(length_of(months));

@@ -1,5 +1,5 @@
-//! Compares the scheduled times of random schedules with lists that are made day by day, also
-//! through clock changes, changes of the leader, and changes of the zone rules.
+//! Compares the scheduled times of random schedules with lists that are computed day by day. This
+//! covers daylight saving changes, failovers, and changes of the time zone rules.
 
 mod cron;
 mod dates;
@@ -23,16 +23,16 @@ use tepui_jobs::{
 
 const CALENDAR: &str = "jobs.due-times-follow-the-calendar";
 
-/// The zones' offsets are right until then.
+/// The time until which the modelled zone offsets are correct.
 const HORIZON: i64 = NEW_YEAR + 420 * DAY;
-/// A list of scheduled times ends soon after it has so many.
+/// The approximate maximum length of a list of scheduled times.
 const LISTED_MAX: usize = 3_000;
 
 /// A schedule, and its first scheduled times.
 struct Listing {
     text: String,
     times: Vec<i64>,
-    /// The number of all its scheduled times, if that is limited.
+    /// The total number of scheduled times, if the schedule is finite.
     count: Option<u64>,
 }
 
@@ -82,7 +82,7 @@ fn same<T: PartialEq + Debug>(what: &str, shown: &T, right: &T) -> Result<(), St
 
 /// An ISO 8601 repeat that starts at or soon after `posted`.
 fn repeat(rng: &mut Rng, zone: Zone, posted: i64) -> Listing {
-    // The text, and its months, days and milliseconds.
+    // Each entry is a period as a string, and as months, days and milliseconds.
     let (period, months, days, millis) = *pick(
         rng,
         &[
@@ -182,8 +182,8 @@ fn follow(rng: &mut Rng, listing: &Listing, zone: Zone, posted: i64) -> Result<(
     Ok(())
 }
 
-/// Another build has stored a daily job, with other rules for its zone. The state of a job in
-/// Kolkata with the definition of a job in another zone stands for that.
+/// Checks a daily job that a build with different time zone rules has stored. To simulate that, the
+/// state of a job in Kolkata is combined with the definition of a job in another zone.
 fn check_changed_rules(rng: &mut Rng) -> Result<(), Broken> {
     let text = *pick(rng, &["0 9 * * *", "R/2026-01-01T09:00:00/P1D"]);
     let zones = [("Asia/Dhaka", 6 * HOUR), ("Asia/Karachi", 5 * HOUR)];

@@ -1,4 +1,4 @@
-//! The forms in which users write times, durations, zones and names, and some that are rejected.
+//! Checks the accepted and rejected formats of times, durations, zones and names.
 
 use super::dates::Date;
 use super::{CALENDAR, same};
@@ -10,7 +10,7 @@ use tepui_core::rng::Rng;
 use tepui_core::time::Wall;
 use tepui_jobs::{Calendar, JobName, Schedule, parse_duration, parse_time};
 
-/// Each text of a schedule, and whether it is valid.
+/// Schedule strings, and whether each is valid.
 const SCHEDULES: [(&str, bool); 27] = [
     ("R1//PT0S", true),
     (" R0//P1D ", true),

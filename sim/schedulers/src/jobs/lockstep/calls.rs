@@ -1,4 +1,4 @@
-//! Checks the scheduler's kills, its questions, and its requests for offers.
+//! Checks the scheduler's kills, reconciliations and requests for offers.
 
 use super::{Lockstep, RULES};
 use crate::jobs::{Broken, require};
@@ -16,7 +16,7 @@ const EARLY: &str = "jobs.nothing-is-early";
 const LATE: &str = "jobs.nothing-is-late";
 
 const KILL_REPEATED_WITHIN: Duration = Duration::from_secs(60);
-/// Two `REVIVE` calls keep a distance that is shorter than this.
+/// An upper bound on the pause that the scheduler keeps between two `REVIVE` calls.
 const REVIVED_WITHIN: Duration = Duration::from_millis(10);
 
 /// A run that waits for an offer, with everything that decides whether it fits one.
@@ -32,7 +32,7 @@ struct Wish {
 /// What the master has received in the current subscription.
 #[derive(Debug, Default)]
 pub(super) struct Master {
-    /// The latest kill of each task that must end.
+    /// When each task that must stop was last sent a kill.
     killed_at: BTreeMap<TaskId, Time>,
     is_suppressed: bool,
     /// Whether the master would offer the resources that were declined.
@@ -125,12 +125,15 @@ impl Lockstep {
         })
     }
 
-    /// The master reports a lost launch only when it is asked for it.
+    /// Checks that the scheduler reconciles its launches, because the master reports a lost launch
+    /// only on request.
     pub(super) fn check_first_question(&self, calls: &[Call]) -> Result<(), Broken> {
         let mut asked = BTreeSet::new();
         for call in calls {
             if let Call::Reconcile { tasks } = call {
-                require(!tasks.is_empty(), RULES, || "a question is empty".into())?;
+                require(!tasks.is_empty(), RULES, || {
+                    "a reconciliation is empty".into()
+                })?;
                 asked.extend(tasks.iter().map(|(task_id, _)| task_id));
             }
         }

@@ -29,13 +29,14 @@ pub(super) fn same<T: PartialEq + Debug>(
     })
 }
 
-/// Whether both have the same open runs and the same next scheduled time.
+/// Whether the model and the status have the same open runs and the same next scheduled time.
 pub(super) fn is_in_step(model: &JobModel, status: &JobStatus) -> bool {
     let ids = status.runs().iter().map(|run| run.id);
     status.next_run() == model.next_due().map(Wall) && ids.eq(model.runs.iter().map(|run| run.id))
 }
 
-/// The record with an empty text for a missing offer. The scheduler must have given a text.
+/// The record with its explanation of a missing offer blanked out. The scheduler must have provided
+/// an explanation.
 fn plain(record: &Record) -> Record {
     let mut record = record.clone();
     if let Outcome::Missed(Missed::NoOffer(text)) = &record.outcome {
@@ -155,7 +156,8 @@ fn compare_schedule(model: &JobModel, status: &JobStatus) -> Result<(), Broken> 
     same(name, "`used up`", &status.is_used_up(), &is_used_up(model))
 }
 
-/// A run that is missed for a secret is stored with the sentence that was shown while it waited.
+/// Checks that a run that was missed because of a secret is stored with the message that was shown
+/// while it waited.
 pub(super) fn check_sentences(
     shown: &BTreeMap<JobName, String>,
     outputs: &[Output],
@@ -172,7 +174,7 @@ pub(super) fn check_sentences(
 }
 
 impl Lockstep {
-    /// The sentence of each job that waits for a secret.
+    /// The message of each job that waits for a secret.
     pub(super) fn missing_secrets(&self) -> BTreeMap<JobName, String> {
         let mut sentences = BTreeMap::new();
         for (name, model) in &self.reference.jobs {
@@ -188,7 +190,7 @@ impl Lockstep {
         sentences
     }
 
-    /// What time alone can change.
+    /// Compares the state that can change through the passage of time alone.
     pub(super) fn compare_progress(&mut self) -> Result<(), Broken> {
         let at = self.now().wall.0;
         let mut shown = std::mem::take(&mut self.outputs);
@@ -198,7 +200,7 @@ impl Lockstep {
                 *record = Arc::new(plain(record));
             }
         }
-        // Only the order within each job is promised.
+        // Outputs are only ordered within each job.
         let mut right = std::mem::take(&mut self.reference.shared.outputs);
         shown.sort_by_key(job_of);
         right.sort_by_key(job_of);
@@ -242,7 +244,7 @@ impl Lockstep {
         same(&"the scheduler", "the metrics", &shown, &right)
     }
 
-    /// Call this after [`Self::compare_progress`].
+    /// Compares the full state of all jobs. Call this after [`Self::compare_progress`].
     pub(super) fn compare_jobs(&self) -> Result<(), Broken> {
         for (status, model) in self.jobs.jobs().zip(self.reference.jobs.values()) {
             let name = &model.job.name;
@@ -253,7 +255,8 @@ impl Lockstep {
             let children: Vec<JobName> = self.jobs.children(name).cloned().collect();
             let right = self.reference.children(name);
             same(name, "the children", &children, &right)?;
-            // The reasons are those of the time of the latest step.
+            // The reasons for waiting were computed in the latest step, so compare them only if no
+            // time has passed.
             if self.stepped_at == self.now() && !self.was_set_back {
                 self.compare_reasons(model)?;
             }

@@ -1,4 +1,4 @@
-//! Random definitions of jobs, valid and invalid.
+//! Generates random job definitions, both valid and invalid.
 
 use super::tasks::{FORMS, set_form};
 use crate::jobs::draw::pick;
@@ -14,7 +14,7 @@ use tepui_workload::{
 };
 
 pub(super) const SECRETS: [&str; 2] = ["key", "login"];
-/// The longest command, argument or value of a variable.
+/// The maximum length of a command, an argument or a variable's value.
 const TEXT_MAX: usize = 127 * 1024;
 
 /// Draws one field, or a few that belong together.
@@ -158,7 +158,7 @@ fn constraint(operator: Operator) -> Constraint {
     }
 }
 
-/// Each makes a plain job invalid.
+/// Edits that each make a plain job invalid.
 const FLAWS: [fn(&mut Job); 27] = [
     |job| job.trigger = Trigger::Parents([].into()),
     |job| job.description = text(512 * 1024),
@@ -202,7 +202,7 @@ pub(super) fn invalid(rng: &mut Rng, name: JobName) -> Job {
     job
 }
 
-/// Each brings a plain job to a limit that it may reach.
+/// Edits that each bring a plain job exactly to one of the limits.
 const EXTREMES: [fn(&mut Job); 6] = [
     |job| job.description = text(511 * 1024),
     |job| job.constraints = vec![constraint(Operator::Unique); Job::CONSTRAINTS_MAX],
@@ -219,7 +219,7 @@ pub(super) fn extreme(rng: &mut Rng) -> Job {
     job
 }
 
-/// `now` is a whole second.
+/// Draws a random schedule. `now` must be a whole second.
 pub(super) fn plan(rng: &mut Rng, now: i64) -> Plan {
     let zones = [
         ("", 0),

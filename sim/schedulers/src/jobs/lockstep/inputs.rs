@@ -20,7 +20,7 @@ use tepui_core::rng::Rng;
 use tepui_jobs::{Config, Job, JobName, Orphans, Phase, Request};
 use tepui_workload::{DefaultUser, SecretVersions};
 
-/// Durations and jumps of the wall clock are in seconds.
+/// One input for the scheduler and the reference. Durations and wall clock jumps are in seconds.
 #[derive(Debug)]
 pub(super) enum Input {
     Wait(u32),
@@ -67,7 +67,7 @@ pub(super) struct Inputs<'a> {
     mix: Mix,
     /// How many inputs follow before all jobs are deleted.
     left: u64,
-    /// The first inputs, last one first.
+    /// The initial inputs, in reverse order.
     prelude: Vec<Input>,
     /// The latest post of each name, which is often repeated after a deletion.
     posted: BTreeMap<JobName, (Job, Option<Plan>)>,
@@ -123,7 +123,7 @@ impl<'a> Inputs<'a> {
         config
     }
 
-    /// `None` once no job and no task is left.
+    /// Draws the next input. Returns `None` once no job and no task is left.
     pub fn next(&mut self, reference: &Reference) -> Option<Input> {
         if let Some(input) = self.prelude.pop() {
             return Some(input);
@@ -179,7 +179,7 @@ impl<'a> Inputs<'a> {
         Some(self.update(Kind::Killed, task_id.clone(), reference))
     }
 
-    /// `None` if the action has no object now.
+    /// Draws an input for `action`. Returns `None` if there is currently nothing to apply it to.
     fn draw(&mut self, action: Action, reference: &Reference) -> Option<Input> {
         let rng = &mut *self.rng;
         Some(match action {
@@ -275,7 +275,7 @@ impl<'a> Inputs<'a> {
                 let versions = existing.map(|secret| (secret.to_owned(), 1));
                 Request::Secrets(SecretVersions::new(versions.collect()))
             }
-            _ => unreachable!("{action:?} is no request"),
+            _ => unreachable!("{action:?} is not a request"),
         }))
     }
 

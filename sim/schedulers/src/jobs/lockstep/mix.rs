@@ -1,5 +1,5 @@
-//! Each sequence prefers other features and other kinds of inputs. So states that need many
-//! similar inputs in a row are reached too.
+//! Gives each input sequence its own bias towards certain features and kinds of inputs. This
+//! reaches states that require many similar inputs in a row.
 
 use super::definitions::{self, FEATURES, Feature};
 use super::statuses::Kind;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use tepui_core::rng::Rng;
 use tepui_jobs::{After, CatchUp, JobName};
 
-/// Some names begin with others, as the keys of their entries then do.
+/// Job names. Some are prefixes of others, so the keys of their entries are prefixes too.
 const NAMES: [&str; 6] = ["a", "a.b", "a b", "b", "c#1", "ü"];
 
 #[derive(Clone, Copy, Debug)]
@@ -77,7 +77,7 @@ const FOCUS_WEIGHT: usize = 20;
 struct Focus {
     jobs: usize,
     actions: &'static [Action],
-    /// Is applied to each new job.
+    /// An edit that is applied to each new job.
     prepare: Feature,
 }
 
@@ -98,25 +98,25 @@ const ROUNDS: Focus = Focus {
 };
 
 const FOCUSES: [Focus; 9] = [
-    // Many successes.
+    // Focus on many successful runs.
     Focus {
         jobs: 1,
         actions: &[Action::Run, Action::Update(Kind::Running)],
         prepare: |_, job| job.concurrent = true,
     },
-    // Many attempts of one run.
+    // Focus on many attempts of one run.
     Focus {
         jobs: 1,
         actions: &[Action::Update(Kind::Failed), Action::Drop, Action::Run],
         prepare: |_, job| (job.retries, job.retry_delay) = (14, Some(Duration::ZERO)),
     },
-    // The tasks of deleted jobs.
+    // Focus on the tasks of deleted jobs.
     Focus {
         jobs: 1,
         actions: &[Action::Delete, Action::FailOver],
         prepare: |_, job| job.epsilon = Duration::from_secs(60),
     },
-    // Tasks that stay on a cut-off agent for long after their job was deleted.
+    // Focus on tasks that stay on a cut-off agent long after their job was deleted.
     Focus {
         jobs: 1,
         actions: &[
@@ -126,13 +126,13 @@ const FOCUSES: [Focus; 9] = [
         ],
         prepare: |_, job| job.catch_up = CatchUp::All,
     },
-    // Queued runs whose clock is set back.
+    // Focus on queued runs while the clock is set back.
     Focus {
         jobs: 3,
         actions: &[Action::SetClock, Action::Drop, Action::Run],
         prepare: |rng, job| job.concurrent = rng.chance(1, 2),
     },
-    // Time limits on agents that are cut off.
+    // Focus on time limits on agents that are cut off.
     Focus {
         jobs: 2,
         actions: &[Action::Update(Kind::Unreachable), Action::WaitForLimit],
@@ -141,13 +141,13 @@ const FOCUSES: [Focus; 9] = [
             definitions::draw_executor(rng, job);
         },
     },
-    // Asynchronous jobs.
+    // Focus on asynchronous jobs.
     Focus {
         jobs: 2,
         actions: &[Action::Complete, Action::Revise],
         prepare: |_, job| job.is_async = true,
     },
-    // Runs that compete for agents.
+    // Focus on runs that compete for agents.
     Focus {
         jobs: 3,
         actions: &[Action::Run, Action::Secrets],
@@ -157,7 +157,7 @@ const FOCUSES: [Focus; 9] = [
             definitions::draw_secrets(rng, job);
         },
     },
-    // A graph that changes.
+    // Focus on a dependency graph that changes.
     Focus {
         jobs: 4,
         actions: &[Action::MarkSuccess, Action::Reschedule, Action::Revise],
@@ -168,11 +168,11 @@ const FOCUSES: [Focus; 9] = [
 pub(super) struct Mix {
     pub names: Vec<JobName>,
     pub features: Vec<Feature>,
-    /// Is applied to each new job, after its features.
+    /// An edit that is applied to each new job, after its features.
     pub prepare: Feature,
-    /// Each action as often as its weight.
+    /// The actions to draw from. Each is repeated according to its weight.
     pub actions: Vec<Action>,
-    /// Of four new triggers, how many are parents.
+    /// Out of four new triggers, how many depend on parent jobs.
     pub children: u64,
     /// Whether all jobs form one graph from the start.
     pub is_stable: bool,
@@ -193,7 +193,7 @@ impl Mix {
             true => pick(rng, &FOCUSES),
             false => &unfocused,
         };
-        // In a calm sequence, most runs reach their ends.
+        // In a calm sequence, most runs complete undisturbed.
         let is_calm = is_stable || (!focus.actions.is_empty() && rng.chance(1, 2));
         let mut actions = focus.actions.repeat(FOCUS_WEIGHT);
         for (index, (action, weight)) in ACTIONS.into_iter().enumerate() {

@@ -1,9 +1,9 @@
 //! Gives the same random inputs to a scheduler and to the [reference model](super::reference), and
-//! compares them after each one.
+//! compares them after each input.
 //!
-//! This scheduler runs beside the simulated cluster. The store, the master and the clocks are
-//! scripted, so an input takes microseconds, and rare ones such as a teardown come often. Inputs
-//! come at whole seconds, and all durations are whole seconds, so they often meet the very
+//! This scheduler runs outside the simulated cluster. The store, the master and the clocks are
+//! scripted, so an input takes microseconds, and rare inputs such as a teardown occur often. Inputs
+//! arrive at whole seconds, and all durations are whole seconds, so they often hit the exact
 //! millisecond at which a window or a limit ends.
 
 mod calls;
@@ -40,7 +40,7 @@ const CONTINUES: &str = "jobs.a-new-leader-continues";
 const PURPOSE: &str = "jobs.requests-achieve-their-purpose";
 
 const SECOND: Duration = Duration::from_secs(1);
-/// How many inputs the timeline shows before a broken promise.
+/// How many of the inputs before a violation the timeline shows.
 const INPUTS_SHOWN: usize = 40;
 
 struct Lockstep {
@@ -57,7 +57,7 @@ struct Lockstep {
     probes: BTreeSet<&'static str>,
 }
 
-/// Runs one sequence of inputs, from an empty store until that is empty again.
+/// Runs one sequence of inputs, from an empty store until the store is empty again.
 pub(super) fn run(cx: &mut Context<'_>, rng: &mut Rng) {
     if let Err(error) = Jobs::check_posts(&[definitions::extreme(rng).into()]) {
         cx.violate(PURPOSE, format!("a valid job is rejected: {error}"));
@@ -190,7 +190,8 @@ impl Lockstep {
         self.reference.shared.now = Now { mono, wall };
     }
 
-    /// The scheduler gets only the ticks that it asks for, so a forgotten timer shows.
+    /// Advances time to `end`. The scheduler gets only the ticks that it requests, which exposes a
+    /// missing timer.
     fn run_until(&mut self, end: Time) -> Result<(), Broken> {
         let mut ticks = 0;
         while let Some(at) = self.jobs.deadline()
@@ -221,7 +222,7 @@ impl Lockstep {
         });
     }
 
-    /// The scheduler does not run for so many seconds. Its wall clock moves by `jump` more.
+    /// Pauses the scheduler for `seconds`. Its wall clock advances by an additional `jump`.
     fn pause(&mut self, seconds: u32, jump: i64) {
         self.move_clock(self.now().mono + SECOND * seconds);
         if jump < 0 {
@@ -295,7 +296,7 @@ impl Lockstep {
         self.check_calls(&calls)
     }
 
-    /// All jobs are deleted, and all tasks have ended.
+    /// Checks that the store is empty after all jobs were deleted and all tasks have terminated.
     fn check_that_nothing_is_left(&mut self) -> Result<(), Broken> {
         self.run_until(self.now().mono + IDS_KEPT)?;
         require(self.entries.is_empty(), PURPOSE, || {

@@ -27,7 +27,7 @@ pub(super) const AGENTS: [(&str, &str); 3] = [("h0", "r0"), ("h1", "r0"), ("h2",
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Room {
     pub hostname: &'static str,
-    /// Of cpus, memory and disk.
+    /// The amounts of cpus, memory and disk.
     pub amounts: [f64; 3],
 }
 
@@ -85,7 +85,8 @@ fn allows(constraint: &Constraint, model: &JobModel, hostname: &str) -> bool {
     }
 }
 
-/// Such a job may wait for a rack that has less than its share.
+/// Whether the job is spread across racks. Such a job may wait for a rack that has less than its
+/// share.
 fn is_spread(job: &Job) -> bool {
     let mut constraints = job.constraints.iter();
     constraints.any(|constraint| constraint.operator == Operator::GroupBy)
@@ -161,7 +162,8 @@ impl Lockstep {
         }
         self.on_offers_answered();
         self.check_calls(&calls)?;
-        // In any order, a run that fits what was declined must get another offer.
+        // Whatever the launch order, a run that fits the declined resources must request another
+        // offer.
         for (turn, task) in &turns {
             let model = &self.reference.jobs[&turn.name];
             let has_room = !is_spread(&model.job) && rooms.iter().any(|room| fits(model, room));
@@ -199,7 +201,8 @@ impl Lockstep {
         self.reference.runs().any(|(_, run)| is_unanswered(run))
     }
 
-    /// `rooms` is what the runs with earlier turns have left.
+    /// Checks the agent that was chosen for a run. `rooms` holds the resources that earlier runs
+    /// have left.
     fn check_choice(
         &self,
         turn: &Turn,
@@ -220,7 +223,7 @@ impl Lockstep {
         let better = fitting.find(|room| !self.is_silent(room.hostname));
         let is_careless = self.is_silent(chosen.as_str()) && better.is_some();
         require(!is_careless, "jobs.silent-agent-is-avoided", || {
-            format!("{turn:?} goes to the silent agent {chosen}, and not to {better:?}")
+            format!("{turn:?} goes to the unresponsive agent {chosen}, and not to {better:?}")
         })
     }
 
@@ -231,7 +234,10 @@ impl Lockstep {
         rooms: &[Room],
     ) -> Result<(), Broken> {
         let has_silent_agent = rooms.iter().any(|room| self.is_silent(room.hostname));
-        let Some(chosen) = chosen.filter(|_| !has_silent_agent) else {
+        if has_silent_agent {
+            return Ok(());
+        }
+        let Some(chosen) = chosen else {
             return Ok(());
         };
         let in_rack = |hostname: &str| tasks_beside(model, hostname, "rack");

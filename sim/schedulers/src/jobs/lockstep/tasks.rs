@@ -1,4 +1,4 @@
-//! The forms of commands and arguments, each with the task that it must become.
+//! The supported forms of commands and arguments, each with the task that it must produce.
 
 use super::RULES;
 use super::compare::same;
@@ -28,7 +28,7 @@ enum Runs {
 /// The fields of a definition that decide what runs.
 pub(super) struct Form {
     command: &'static str,
-    /// `None` for a shell line.
+    /// The arguments, or `None` for a shell command.
     arguments: Option<&'static [&'static str]>,
     /// The container, which has an image.
     container: Option<ContainerKind>,
@@ -118,7 +118,8 @@ pub(super) fn set_form(job: &mut Job, index: usize) {
     job.executor_flags = flags.to_owned();
 }
 
-/// The id has Chronos' form, and no update of another task can be taken for this one's.
+/// Checks that the task id has Chronos' format, and that it cannot be confused with the id of
+/// another task.
 pub(super) fn check_id(
     reference: &Reference,
     model: &JobModel,
@@ -140,7 +141,7 @@ pub(super) fn check_id(
     let mut attempts = open.chain(model.history.iter().flat_map(|record| &record.attempts));
     let is_taken = attempts.any(|attempt| attempt.task_id == *id)
         || run.task_ids.contains(id)
-        || model.former_ids.contains(id)
+        || model.previous_ids.contains(id)
         || reference.shared.unwanted.contains_key(id);
     require(!is_taken, RULES, || format!("{id} is used a second time"))
 }
@@ -182,7 +183,8 @@ fn set_command(spec: &mut TaskSpec, job: &Job, arguments: &str, id: &TaskId) {
     };
 }
 
-/// The task is what its job defines, and rights are checked on the same user and container.
+/// Checks that the task matches its job's definition, and that permissions are checked for the same
+/// user and container.
 pub(super) fn check_contents(
     reference: &Reference,
     job: &Job,
@@ -223,7 +225,7 @@ pub(super) fn check_contents(
         ("CHRONOS_JOB_RUN_TIME", run.due.0.to_string()),
         ("CHRONOS_JOB_RUN_ATTEMPT", run.failures.to_string()),
     ] {
-        // Neither a variable nor a secret of the job replaces these.
+        // The job's own variables and secrets must not override these variables.
         spec.secrets.variables.remove(name);
         spec.command.environment.retain(|(own, _)| own != name);
         spec.command.environment.push((name.to_owned(), value));

@@ -1,6 +1,6 @@
 //! The random actions of the owners.
 
-use super::{Asked, Owners};
+use super::{Owners, RequestKind};
 use crate::jobs::model::{BY_HAND, Change, Model};
 use crate::jobs::{Context, draw, words};
 use tepui_jobs::{Job, JobName, Orphans, Request, Schedule, Trigger};
@@ -34,7 +34,7 @@ impl Owners {
         chosen.map(|model| model.job.name.clone()).collect()
     }
 
-    /// `name` is new, or that of a deleted job.
+    /// Creates a job. `name` is either new, or the name of a deleted job.
     fn create(&mut self, cx: &mut Context<'_>, name: JobName, parents: &[JobName]) {
         let rng = &mut self.rng;
         let now = cx.wall().0;
@@ -44,10 +44,10 @@ impl Owners {
             (false, true) => draw::zoned(rng, name.clone(), now),
             (false, false) => draw::any(rng, name.clone(), now, parents, &hosts),
         };
-        if let Some(former) = self.models.remove(&name) {
+        if let Some(previous) = self.models.remove(&name) {
             cx.probe("jobs.posted-again");
-            model.generation = former.generation + 1;
-            model.launches = former.launches;
+            model.generation = previous.generation + 1;
+            model.launches = previous.launches;
         }
         model.label();
         cx.note(|| format!("create {}", words::job(&model.job)));
@@ -56,7 +56,8 @@ impl Owners {
 
     fn change(&mut self, cx: &mut Context<'_>, name: &JobName) {
         let is_child = |model: &Model| model.job.trigger.parents().any(|one| one == name);
-        // A zoned job can only be created while the clocks are right.
+        // A job with a time zone can only be created while the clocks are correct, so never delete
+        // one.
         let is_kept = self.settings.zoned || self.models.values().any(is_child);
         let model = self.models.get_mut(name).expect("the job was created");
         match self.rng.below(12) {
@@ -73,15 +74,13 @@ impl Owners {
             3 => {
                 cx.note(|| format!("kill {name}"));
                 model.kills = (model.kills.0 + 1, model.kills.1 + 1);
-                let status = cx
-                    .leader()
-                    .filter(|_| cx.is_stored())
-                    .and_then(|jobs| jobs.job(name.as_str()));
+                let leader = if cx.is_stored() { cx.leader() } else { None };
+                let status = leader.and_then(|jobs| jobs.job(name.as_str()));
                 let run = status
                     .and_then(|status| status.runs().last())
                     .map(|run| run.id);
                 let id = cx.request(Request::Kill { name: name.clone() });
-                self.open.insert(id, (name.clone(), Asked::Kill(run)));
+                self.open.insert(id, (name.clone(), RequestKind::Kill(run)));
             }
             4..=6 => {
                 cx.note(|| format!("run {name} by hand"));
@@ -92,7 +91,7 @@ impl Owners {
                     name: job,
                     arguments,
                 });
-                self.open.insert(id, (name.clone(), Asked::Run));
+                self.open.insert(id, (name.clone(), RequestKind::Run));
             }
             choice => {
                 // Clients read a job and post it back, with or without changes.
@@ -101,10 +100,8 @@ impl Owners {
                     model.label();
                     cx.note(|| format!("change {}", words::job(&model.job)));
                 }
-                let status = cx
-                    .leader()
-                    .filter(|_| cx.is_stored())
-                    .and_then(|jobs| jobs.job(name.as_str()));
+                let leader = if cx.is_stored() { cx.leader() } else { None };
+                let status = leader.and_then(|jobs| jobs.job(name.as_str()));
                 let shown = status.and_then(|status| status.schedule_text());
                 let zone = model.job.trigger.schedule().map_or("", Schedule::zone);
                 let shown = shown.map(|text| Schedule::parse(&text, zone).expect("it was shown"));
@@ -113,10 +110,12 @@ impl Owners {
         }
     }
 
-    /// Sends the changes that are neither acknowledged nor on their way.
+    /// Sends the changes that are neither acknowledged nor in flight.
     pub(super) fn send_changes(&mut self, cx: &mut Context<'_>) {
         for (name, model) in &self.models {
-            let is_open = |(job, asked): &(JobName, Asked)| job == name && *asked == Asked::Change;
+            let is_open = |(job, asked): &(JobName, RequestKind)| {
+                job == name && *asked == RequestKind::Change
+            };
             let request = match &model.pending {
                 None => continue,
                 Some(_) if self.open.values().any(is_open) => continue,
@@ -132,7 +131,7 @@ impl Owners {
                 },
             };
             self.open
-                .insert(cx.request(request), (name.clone(), Asked::Change));
+                .insert(cx.request(request), (name.clone(), RequestKind::Change));
         }
     }
 }

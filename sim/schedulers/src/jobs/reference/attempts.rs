@@ -1,4 +1,4 @@
-//! Attempts: their launches, updates, reports, time limits and retries.
+//! The reference model of attempts: launches, updates, reports, time limits and retries.
 
 use super::job::{JobModel, OpenRun};
 use super::{Shared, Unwanted};
@@ -28,7 +28,7 @@ pub(in crate::jobs) enum News {
     Unreachable,
     /// The master or the agent has no record of the task.
     NotDelivered(String),
-    /// The agent has given up the task before its command ran.
+    /// The agent dropped the task before its command ran.
     NotStarted,
     /// The scheduler's own call was dropped.
     Dropped,
@@ -51,7 +51,7 @@ pub(in crate::jobs) struct Launch {
     agent_limit: Option<Duration>,
 }
 
-/// The times of one leader. Timeouts start again with the next one.
+/// Timestamps that belong to one leader. Timeouts restart with the next leader.
 #[derive(Debug, Default)]
 pub(in crate::jobs) struct Timers {
     pub launched: Time,
@@ -104,7 +104,7 @@ impl OpenRun {
     }
 }
 
-/// An end that no agent has reported.
+/// Builds the end of an attempt that the scheduler decides itself, without a report from an agent.
 fn own_end(how: Ending, message: &str, shared: &Shared) -> AttemptEnd {
     AttemptEnd {
         at: shared.now.wall,
@@ -134,7 +134,11 @@ impl JobModel {
             framework: shared.framework,
             report: None,
             // A custom executor may ignore the limit.
-            agent_limit: job.time_limit.filter(|_| job.executor.is_empty()),
+            agent_limit: if job.executor.is_empty() {
+                job.time_limit
+            } else {
+                None
+            },
         });
         run.task_ids.push(attempt.task_id.clone());
         self.task_ids.insert(attempt.task_id.clone());
@@ -215,7 +219,7 @@ impl JobModel {
         }
     }
 
-    /// The command never ran, so the launch is no attempt.
+    /// Repeats a launch whose command never ran. Such a launch does not count as an attempt.
     fn repeat_launch(&mut self, index: usize, shared: &mut Shared) {
         const WAITS: [i64; 7] = [0, 100, 200, 400, 800, 1_600, 3_200];
         let run = &mut self.runs[index];
@@ -267,7 +271,7 @@ impl JobModel {
         self.end_attempt(index, end, shared);
     }
 
-    /// The time limit of an attempt without a reachable task has passed.
+    /// Handles an expired time limit of an attempt that has no reachable task.
     pub(super) fn time_out(&mut self, index: usize, shared: &mut Shared) {
         if self.runs[index].phase == Phase::Unreachable {
             let message = "The time limit passed while the agent was unreachable";
@@ -290,7 +294,7 @@ impl JobModel {
         self.end_attempt(index, own_end(how, message, shared), shared);
     }
 
-    /// Returns the number of runs.
+    /// Kills the job's open runs, and returns their number.
     pub(super) fn kill(&mut self, shared: &mut Shared) -> usize {
         let count = self.runs.len();
         for run in &mut self.runs {

@@ -1,4 +1,4 @@
-//! One job: its definition, its results, and the rounds of its parents.
+//! The reference model of one job: its definition, its results, and the rounds of its parents.
 
 use super::attempts::Launch;
 use super::timetable::{Plan, Start, Timetable};
@@ -23,9 +23,9 @@ pub(in crate::jobs) struct OpenRun {
     pub attempts: Vec<Attempt>,
     pub failures: u32,
     pub is_killed: bool,
-    /// Present unless the run is queued.
+    /// The current launch, or `None` while the run is queued.
     pub launch: Option<Launch>,
-    /// The ids of all its launches.
+    /// The task ids of all launches of this run.
     pub task_ids: Vec<TaskId>,
     /// How many launches in a row never reached an agent.
     pub(super) lost_launches: u32,
@@ -37,22 +37,22 @@ pub(in crate::jobs) struct JobModel {
     pub job: Arc<Job>,
     pub timetable: Option<Timetable>,
     pub runs: Vec<OpenRun>,
-    /// Oldest first.
+    /// The recorded results, oldest first.
     pub history: Vec<Record>,
     pub counters: Counters,
     pub totals: Totals,
-    /// Of all successful runs, oldest first.
+    /// The durations of all successful runs, oldest first.
     pub durations: Vec<Duration>,
-    /// Before this time, the scheduler may leave further scheduled times for later, to bound its
-    /// writes.
+    /// Until this time, the scheduler may postpone further scheduled times, to limit its writes.
     pub rests_until: i64,
     pub task_ids: BTreeSet<TaskId>,
     /// The task ids of deleted jobs with this name.
-    pub former_ids: BTreeSet<TaskId>,
-    /// The latest scheduled time that was spent, of any schedule.
+    pub previous_ids: BTreeSet<TaskId>,
+    /// The latest scheduled time that was consumed, across all schedules that the job has had.
     pub(super) last_due: Option<i64>,
     next_id: u64,
-    /// For each parent, the rounds in which it has ended as required since this job's last round.
+    /// For each parent, the rounds in which it finished with the required result since this job's
+    /// last round.
     parent_ends: BTreeMap<JobName, Vec<Round>>,
 }
 
@@ -77,14 +77,14 @@ impl JobModel {
             durations: Vec::new(),
             rests_until: 0,
             task_ids: BTreeSet::new(),
-            former_ids: BTreeSet::new(),
+            previous_ids: BTreeSet::new(),
             last_due: None,
             next_id: 0,
             parent_ends: BTreeMap::new(),
         }
     }
 
-    /// `plan` describes the schedule of `job`.
+    /// Replaces the job's definition. `plan` describes the schedule of `job`.
     pub(super) fn replace(&mut self, mut job: Job, plan: Option<Plan>, shared: &mut Shared) {
         let both = self.timetable.zip(plan);
         if both.is_some_and(|(own, posted)| own.is_continued_by(posted)) {
@@ -97,7 +97,7 @@ impl JobModel {
             self.give_up_before(now + 1, Outcome::Skipped(Skipped::Cancelled), shared);
             self.define(job, shared);
             self.begin_schedule(plan, shared);
-            // A changed schedule starts nothing, unless it asks to begin now.
+            // Changing a schedule starts no run, unless the new schedule starts now.
             if plan.is_some_and(|plan| matches!(plan.start, Start::At(_) | Start::Cron)) {
                 self.give_up_before(now, Outcome::Skipped(Skipped::Past), shared);
             }
@@ -249,8 +249,9 @@ impl JobModel {
         }
     }
 
-    /// For each ancestor of the parent's latest end, the latest run that the parent has reached.
-    /// An end without the ancestor interrupts the series, because the graph has changed.
+    /// For each ancestor in the parent's latest round, the latest run of that ancestor that the
+    /// parent has reached. A round without the ancestor interrupts the series, because the graph
+    /// has changed.
     fn reached_by(&self, parent: &JobName) -> Option<Round> {
         let ends = self.parent_ends.get(parent)?;
         let mut reached = ends.last()?.clone();
@@ -261,7 +262,8 @@ impl JobModel {
         Some(reached)
     }
 
-    /// The parents that have not ended, or are behind the first end of another one.
+    /// The parents that have not finished, or that lag behind the first finished round of another
+    /// parent.
     pub fn missing_parents(&self) -> Vec<JobName> {
         let is_behind = |(ancestor, due): (&JobName, &Wall)| {
             let mut first_ends = self.parent_ends.values().map(|ends| &ends[0]);
@@ -282,7 +284,7 @@ impl JobModel {
         {
             return;
         }
-        // The child has reached only what all its parents have reached.
+        // The child has reached an ancestor's run only if all its parents have reached it.
         let mut round = Round::new();
         for parent in self.parent_ends.keys() {
             for (ancestor, due) in self.reached_by(parent).unwrap_or_default() {

@@ -1,10 +1,11 @@
-//! A reference model of the scheduler: the rules of the guides and of the API's documentation.
+//! A reference model of the job scheduler, which implements the rules in the manual and the API
+//! documentation.
 //!
 //! It has no store, no queue and no timers. It examines every job whenever time passes, and keeps
-//! its state through a change of the leader. So it cannot forget a write, an index or a timer, as
-//! the scheduler can. It does not choose agents or task ids; `lockstep` checks those choices.
+//! its state through a failover. So unlike the scheduler, it cannot miss a write, an index or a
+//! timer. It does not choose agents or task ids; `lockstep` checks those choices.
 //!
-//! A deliberate change of a rule in `core/jobs` needs the same change here.
+//! A deliberate change of a rule in `core/jobs` requires the same change here.
 
 mod attempts;
 mod job;
@@ -26,13 +27,14 @@ use tepui_core::time::{Now, Time, Wall};
 use tepui_jobs::{Config, Job, JobName, Metrics, Output, Phase};
 use tepui_workload::SecretVersions;
 
-/// For each ancestor without parents, the scheduled time of its run that led to a run.
+/// Identifies a round of dependent jobs: for each root ancestor, the scheduled time of the run that
+/// triggered it.
 type Round = BTreeMap<JobName, Wall>;
 
 #[derive(Debug)]
 struct ParentResult {
     parent: JobName,
-    /// A failure of a job with `soft_error` is both.
+    /// With `soft_error`, a failed run counts as both a success and a failure.
     is_success: bool,
     is_failure: bool,
     round: Round,
@@ -55,7 +57,7 @@ pub(super) struct Shared {
     /// How many frameworks were torn down.
     pub framework: u32,
     pub unwanted: BTreeMap<TaskId, Unwanted>,
-    /// Only the counts of events.
+    /// The expected metrics. Only the event counters are modelled.
     pub metrics: Metrics,
     /// The outputs that were not compared yet.
     pub outputs: Vec<Output>,
@@ -69,7 +71,8 @@ impl Shared {
         self.now.wall.0
     }
 
-    /// A job waits for such a task only while its agent is reachable.
+    /// Whether the job must wait for a task that belongs to no run. It waits only while the task's
+    /// agent is reachable.
     fn has_unwanted_task(&self, name: &JobName) -> bool {
         let mut tasks = self.unwanted.values();
         tasks.any(|task| task.name == *name && task.is_reachable)
@@ -127,7 +130,8 @@ impl Reference {
     /// Changes a job, if it exists. The time that has passed takes effect first.
     pub fn change(&mut self, name: &JobName, change: impl FnOnce(&mut JobModel, &mut Shared)) {
         let config = &self.shared.config;
-        // The model does not measure records, so it supports only 0 and no limit of their bytes.
+        // The model does not compute the size of records, so it supports only a byte limit of 0 or
+        // no limit.
         let has_results = self.jobs.values().any(|model| !model.history.is_empty());
         self.shared.results_kept = if config.history_bytes_max == 0 && has_results {
             1
@@ -142,7 +146,7 @@ impl Reference {
         }
     }
 
-    /// `change` receives the index of the task's run.
+    /// Applies `change` to the run of a task. `change` receives the index of that run.
     fn change_run(
         &mut self,
         task_id: &TaskId,
@@ -163,8 +167,8 @@ impl Reference {
         }
     }
 
-    /// Lets the current time take effect. `is_left_alone` tells whether the scheduler has left a
-    /// job as it was, which is allowed until [`JobModel::rests_until`].
+    /// Applies the passage of time. `is_left_alone` reports whether the scheduler has left a job
+    /// unchanged, which is allowed until [`JobModel::rests_until`].
     pub fn on_time(&mut self, is_left_alone: impl Fn(&JobModel) -> bool) {
         let now = self.shared.now;
         let rests = |model: &JobModel| now.wall.0 < model.rests_until && is_left_alone(model);
@@ -203,7 +207,7 @@ impl Reference {
 
     pub fn on_news(&mut self, task_id: &TaskId, agent_id: Option<&AgentId>, news: News) {
         match self.find_task(task_id) {
-            // The task of this attempt has ended before.
+            // The task of this attempt has already terminated.
             Some((_, run)) if run.phase == Phase::AwaitingReport => {}
             Some(_) => self.change_run(task_id, |model, index, shared| {
                 model.on_news(index, news, shared);
@@ -234,7 +238,8 @@ impl Reference {
         self.change(&name, |_, _| ());
     }
 
-    /// A new leader loses only its subscription, its timeouts, its metrics and the list of secrets.
+    /// Simulates a failover. A new leader loses only its subscription, its timeouts, its metrics
+    /// and the list of secrets.
     pub fn on_new_leader(&mut self) {
         self.shared.subscribed_at = None;
         self.shared.metrics = Metrics::default();

@@ -1,4 +1,4 @@
-//! Which requests are rejected, and what the others do.
+//! The reference model of requests: which are rejected, and what the others do.
 
 use super::job::JobModel;
 use super::timetable::Plan;
@@ -127,7 +127,7 @@ impl Reference {
         errors
     }
 
-    /// Executes a request without [`Self::objections`].
+    /// Executes a request that has no [`Self::objections`].
     pub fn on_request(&mut self, request: &Request, plans: &Plans) -> Done {
         let mut done = Done::Recorded;
         match request {
@@ -196,7 +196,7 @@ impl Reference {
         if let Some((ids, until)) = self.deleted.remove(name)
             && self.shared.now.mono < until
         {
-            model.former_ids = ids;
+            model.previous_ids = ids;
         }
         self.jobs.insert(name.clone(), model);
         self.shared.outputs.push(Output::Posted(Arc::clone(job)));
@@ -219,7 +219,7 @@ impl Reference {
                 self.shared.unwanted.insert(launch.task_id.clone(), task);
             }
         }
-        let ids: BTreeSet<TaskId> = &deleted.task_ids | &deleted.former_ids;
+        let ids: BTreeSet<TaskId> = &deleted.task_ids | &deleted.previous_ids;
         let until = self.shared.now.mono + IDS_KEPT;
         self.deleted.insert(name.clone(), (ids, until));
         for child in self.children(name) {

@@ -8,7 +8,7 @@ use tepui_jobs::{Schedule, format_utc};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::jobs) enum Start {
     At(i64),
-    /// An empty start.
+    /// The start is left empty, so the schedule starts when it is posted.
     Post,
     /// A job without a schedule, whose post was received at this time.
     Once(i64),
@@ -16,14 +16,14 @@ pub(in crate::jobs) enum Start {
     Cron,
 }
 
-/// A schedule as its owner means it.
+/// A schedule, as the parameters from which its string is generated.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::jobs) struct Plan {
     pub start: Start,
     pub period: i64,
     pub count: Option<u64>,
     pub zone: &'static str,
-    /// The offset of the zone, or without one that of the written start.
+    /// The UTC offset of the zone, or of the written start time if there is no zone.
     pub offset: i64,
 }
 
@@ -63,7 +63,7 @@ impl Plan {
     }
 }
 
-/// A posted schedule, and how many of its scheduled times are spent.
+/// A posted schedule, and how many of its scheduled times are consumed.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::jobs) struct Timetable {
     pub plan: Plan,
@@ -85,7 +85,7 @@ impl Timetable {
         }
     }
 
-    /// Ignores the number of runs.
+    /// The scheduled time with this index, ignoring any limit on the number of runs.
     pub fn time_of(&self, index: u64) -> i64 {
         self.first + self.plan.period * index.cast_signed()
     }
@@ -122,7 +122,7 @@ impl Timetable {
         }
     }
 
-    /// Whether `posted` is this schedule, or a text that was shown for it.
+    /// Whether `posted` equals this schedule, or a form of it that the API returned earlier.
     pub fn is_continued_by(&self, posted: Plan) -> bool {
         if (posted.zone, posted.period) != (self.plan.zone, self.plan.period) {
             return false;

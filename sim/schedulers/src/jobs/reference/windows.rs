@@ -1,4 +1,4 @@
-//! Which scheduled times run, which are given up, and for which reason.
+//! Decides which scheduled times run, which are given up, and why.
 
 use super::Shared;
 use super::job::{JobModel, OpenRun};
@@ -12,7 +12,8 @@ const LAUNCH_MARGIN: i64 = 3_000;
 /// See [`JobModel::rests_until`].
 const REST: i64 = 1_000;
 
-/// The reference has no text for this reason.
+/// The outcome for a missing offer. Its explanation is empty, because the reference does not model
+/// it.
 pub(in crate::jobs) const NO_OFFER: Outcome = Outcome::Missed(Missed::NoOffer(String::new()));
 
 impl JobModel {
@@ -24,7 +25,7 @@ impl JobModel {
         millis(self.job.epsilon).max(1_000)
     }
 
-    /// Does what the time and the state of the job call for.
+    /// Opens, skips or misses runs as the current time and the job's state require.
     pub(super) fn catch_up_with_time(&mut self, shared: &mut Shared) {
         self.handle_due_times(shared);
         while self
@@ -41,7 +42,7 @@ impl JobModel {
     pub(super) fn begin_schedule(&mut self, plan: Option<Plan>, shared: &mut Shared) {
         let now = shared.wall();
         self.timetable = plan.map(|plan| Timetable::new(plan, now));
-        // The time that an earlier schedule has covered gets no second result.
+        // A time that an earlier schedule has already covered gets no second result.
         if let Some((timetable, last)) = self.timetable.as_mut().zip(self.last_due) {
             timetable.spent = timetable.count_before(now.min(last + 1));
         }
@@ -129,7 +130,7 @@ impl JobModel {
         self.record(record, shared);
     }
 
-    /// Why a scheduled time of a subscribed leader did not start.
+    /// Why a scheduled time did not start although a leader was subscribed.
     fn obstacle(&self, shared: &Shared) -> Outcome {
         let has_begun = |run: &OpenRun| run.launch.is_some() || run.failures > 0;
         if self.runs.iter().any(|run| run.phase == Phase::Unreachable) {
@@ -143,12 +144,13 @@ impl JobModel {
         }
     }
 
-    /// Only the first attempt of a scheduled time has a window.
+    /// Whether the run's start window has closed. Only the first attempt of a scheduled time has a
+    /// window.
     fn has_window_ended(&self, run: &OpenRun, now: i64) -> bool {
         let decisive = match (run.cause, self.job.catch_up) {
             _ if run.failures > 0 => None,
             (Cause::Schedule, CatchUp::Never) => Some(run.due.0),
-            // The run gives way when the next scheduled time is missed too.
+            // With `CatchUp::One`, the run is dropped once the next scheduled time is missed too.
             (Cause::Schedule | Cause::CatchUp, CatchUp::One) => {
                 self.timetable.and_then(|all| all.first_from(run.due.0 + 1))
             }

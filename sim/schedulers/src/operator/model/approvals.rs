@@ -1,33 +1,34 @@
-//! A version spreads only after the operator has approved it.
+//! Checks that a version is rolled out only after the operator has approved it.
 //!
-//! A hold begins when its order is acknowledged, and ends when an order that may end it is sent.
+//! A hold (a pause or a wait for promotion) starts when its order is acknowledged, and ends when an
+//! order that may release it is sent.
 
 use super::{AppRow, Order, Overview, Steering, Verdict, Workload};
 use std::collections::BTreeSet;
 
 const PROMISE: &str = "operator.versions-spread-by-order";
 
-/// Judges the launches of [`Workload::Web`] while its upgrade is paused or has a canary.
+/// Checks the launches of [`Workload::Web`] while its rolling update is paused or has a canary.
 #[derive(Debug, Default)]
 pub struct Approvals {
-    /// Whether the app has served with all its instances, so that it has a version to fall back to.
+    /// Whether all instances of the app have been ready, so that it has a version to fall back to.
     has_served: bool,
     /// The build whose canary is not promoted.
     canary: Option<u64>,
-    /// The build whose upgrade is paused.
+    /// The build whose rolling update is paused.
     paused: Option<u64>,
-    /// The tasks in earlier overviews. One that has ended can return with a new leader.
+    /// The tasks in earlier overviews. A task that has terminated can reappear under a new leader.
     known: BTreeSet<String>,
 }
 
 impl Approvals {
-    /// Whether an upgrade is held now.
+    /// Whether a rolling update is paused or waits for promotion.
     #[must_use]
     pub fn is_held(&self) -> bool {
         self.canary.is_some() || self.paused.is_some()
     }
 
-    /// Call this when an order is sent.
+    /// Releases the holds that `order` may end. Call this when the order is sent.
     pub fn allow(&mut self, order: &Order, overview: &Overview) {
         use Workload::Web;
         let is_last = |task: &String| {
@@ -42,7 +43,8 @@ impl Approvals {
             }
             Order::Steer(_, Steering::Resume) => self.paused = None,
             Order::Steer(_, Steering::Promote) => self.canary = None,
-            // Its old and new tasks have one build, so the overview cannot tell them apart.
+            // After a restart, old and new tasks have the same build, so the overview cannot
+            // distinguish them.
             Order::Restart(Web) => *self = Approvals::default(),
             Order::KillAndScale(task) if is_last(task) => *self = Approvals::default(),
             Order::Scale {
@@ -60,7 +62,10 @@ impl Approvals {
 
     /// Call this when the scheduler has accepted an order. `overview` is from after its answer.
     pub fn acknowledge(&mut self, order: &Order, overview: &Overview) {
-        let Some(web) = overview.app(Workload::Web).filter(|_| self.has_served) else {
+        if !self.has_served {
+            return;
+        }
+        let Some(web) = overview.app(Workload::Web) else {
             return;
         };
         // A deployment that only scales has no version to hold back.
@@ -80,7 +85,8 @@ impl Approvals {
         }
     }
 
-    /// Call this between orders, when all that the overview shows is stored.
+    /// Updates the state from `overview`. Call this between orders, when everything in the overview
+    /// is stored.
     pub fn confirm(&mut self, overview: &Overview) {
         let Some(web) = overview.app(Workload::Web) else {
             return;
@@ -92,15 +98,15 @@ impl Approvals {
         self.has_served |= is_deployed && web.instances > 0 && serving >= web.instances as usize;
     }
 
-    /// Judges the tasks that were launched since the last call.
+    /// Checks the tasks that were launched since the last call.
     ///
     /// # Errors
-    /// If a task has a version that is held.
+    /// If a task has a version that is paused or not promoted.
     pub fn observe(&mut self, overview: &Overview) -> Verdict {
         let Some(web) = overview.app(Workload::Web) else {
             return Ok(());
         };
-        // Without another version beside it, the upgrade may be complete.
+        // If no task of another version remains, the rolling update may be complete.
         let mut staying = web.tasks.iter().filter(|task| !task.is_leaving);
         if staying.all(|task| task.build == web.build) {
             self.canary = None;
@@ -121,7 +127,8 @@ impl Approvals {
         }
         let staying = web.tasks.iter().filter(|task| !task.is_leaving);
         let count = staying.filter(|task| task.build == web.build).count();
-        // A canary that moves runs beside its successor, and the API does not show that.
+        // A canary that is being moved runs alongside its replacement, and the API does not show
+        // that.
         if self.canary == Some(task.build) && count > 2 {
             let found = format!("{count} tasks have a version that was not promoted");
             return Err((PROMISE, found));

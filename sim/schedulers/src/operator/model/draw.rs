@@ -24,7 +24,7 @@ const GROUPS: [(u64, Draw); 11] = [
     (2, Operator::change_masters),
 ];
 
-/// Draws orders, and remembers what it must undo.
+/// Draws random orders, and tracks which of them must be undone later.
 #[derive(Debug)]
 pub struct Operator {
     rng: Rng,
@@ -39,14 +39,14 @@ pub struct Operator {
     clone: Option<Cloned>,
 }
 
-/// A host that runs a copy of another one.
+/// A host that was cloned from another host.
 #[derive(Clone, Debug)]
 struct Cloned {
     host: String,
     original: String,
 }
 
-/// What keeps tasks from hosts.
+/// The restrictions that prevent tasks from being scheduled on hosts.
 #[derive(Clone, Debug, Default)]
 struct Restrictions {
     in_maintenance: BTreeSet<String>,
@@ -77,7 +77,7 @@ impl Operator {
         Some(Order::ReplaceDisk(self.clone.take()?.host))
     }
 
-    /// The next order; `None` if the drawn kind has no object now.
+    /// Draws the next order. Returns `None` if the drawn kind currently has nothing to act on.
     pub fn draw(&mut self, overview: &Overview) -> Option<Order> {
         let total: u64 = self.groups.iter().map(|(weight, _)| weight).sum();
         let mut drawn = self.rng.below(total);
@@ -176,7 +176,7 @@ impl Operator {
         self.pick([scale(0), scale(50), scale(50), Order::DestroyGroup])
     }
 
-    /// Upgrades the app with canaries, and then pauses or changes it.
+    /// Starts a rolling update with canaries, and then pauses or changes it.
     fn hold_upgrade(&mut self, overview: &Overview) -> Option<Order> {
         let workload = Workload::Web;
         let Some(deployment) = overview.deployment_of(workload) else {
@@ -245,7 +245,7 @@ impl Operator {
         self.clone.as_ref().is_some_and(|one| one.host == host)
     }
 
-    /// Clones a running host with volumes. Then it takes that original away, or restarts hosts.
+    /// Clones a running host with volumes. Later calls remove the original, or restart hosts.
     fn change_clone(&mut self, overview: &Overview) -> Option<Order> {
         let Some(clone) = self.clone.clone() else {
             return self.begin_clone(overview);
@@ -330,7 +330,7 @@ impl Operator {
         Some(match (self.rng.below(8), &self.backup) {
             (0, _) => Order::Teardown,
             (1..=3, Some(backup)) => {
-                // The restrictions of the backup return, so they must be undone again.
+                // Restoring the backup brings its restrictions back, so they must be undone again.
                 let own = &mut self.restrictions;
                 own.in_maintenance.extend(backup.in_maintenance.clone());
                 own.closed.extend(backup.closed.clone());

@@ -1,7 +1,7 @@
-//! Which volumes have data, and what the operator has allowed to happen to them.
+//! Tracks which volumes have data, and what the operator has allowed to happen to them.
 //!
-//! The outcome of an order may stay unknown. So an order allows its effects from the moment at
-//! which it is sent, and demands them only once it is acknowledged.
+//! The outcome of an order may stay unknown. So an order's effects are allowed from the moment it
+//! is sent, and required only once it is acknowledged.
 
 use super::{Order, Overview, Steering, Verdict, VolumeId, Workload};
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,11 +19,12 @@ pub struct Launch {
     pub volume: VolumeId,
     /// How many instances the app should have.
     pub instances: u32,
-    /// Whether its agent shows that the volume has left its app: no CPUs are reserved beside it.
+    /// Whether the agent shows that the volume was detached from its app, because no CPUs are
+    /// reserved with it.
     pub looks_replaced: bool,
 }
 
-/// Judges deletions and launches by the orders of the operator.
+/// Checks deletions and launches against the operator's orders.
 #[derive(Debug, Default)]
 pub struct Ledger {
     /// The value of `--keep_volumes`.
@@ -32,7 +33,7 @@ pub struct Ledger {
     contents: BTreeMap<VolumeId, String>,
     /// The volumes of which a clone has a copy, each with the clone's host.
     cloned: BTreeSet<(VolumeId, String)>,
-    /// The volumes with the current data of an app. No other one may take their place.
+    /// The volumes with the current data of an app. No other volume may replace them.
     required: BTreeMap<VolumeId, Workload>,
     /// The volumes on which their app may start.
     allowed: BTreeSet<VolumeId>,
@@ -68,7 +69,8 @@ impl Ledger {
         self.required.contains_key(volume)
     }
 
-    /// Call this when an order is sent, and whenever the overview changes until it is answered.
+    /// Records the effects that `order` allows. Call this when it is sent, and whenever the
+    /// overview changes until it is answered.
     pub fn allow(&mut self, order: &Order, overview: &Overview, now: Duration) {
         match order {
             Order::Destroy { workload, wipe } => {
@@ -177,10 +179,10 @@ impl Ledger {
         }
     }
 
-    /// A task or a copy has written to a volume.
+    /// Records that a task or a copy has written to a volume.
     ///
     /// # Errors
-    /// If the host has only a clone's copy of the volume.
+    /// If the host has only a cloned copy of the volume.
     pub fn write(&mut self, volume: &str, host: &str) -> Verdict {
         if self.is_cloned(volume, host) {
             let found = format!("a task starts on the copy of {volume} that the clone {host} has");
@@ -190,7 +192,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// The scheduler has stored that an app uses this volume. Call this only between orders.
+    /// Records that the scheduler has stored that an app uses this volume. Call this only between
+    /// orders.
     pub fn confirm(&mut self, volume: &str, overview: &Overview) {
         let Some(row) = overview.volume(volume).filter(|row| row.is_attached) else {
             return;
@@ -202,10 +205,10 @@ impl Ledger {
         }
     }
 
-    /// Judges the decision to start a task.
+    /// Checks the decision to start a task.
     ///
     /// # Errors
-    /// If the volume is empty or older, and the app has data for all its instances elsewhere.
+    /// If the volume is empty or outdated, and the app has data for all its instances elsewhere.
     pub fn launch(&mut self, launch: &Launch, overview: &Overview, now: Duration) -> Verdict {
         if !self.allowed.insert(launch.volume.clone()) {
             return Ok(());
@@ -213,8 +216,8 @@ impl Ledger {
         let required = (self.required.iter()).filter(|(_, own)| **own == launch.workload);
         let mut current: Vec<VolumeId> = required.map(|(id, _)| id.clone()).collect();
         if !launch.looks_replaced {
-            // The guide states this limit: the records are from a backup, the newer volume was not
-            // found in the search, and the older one does not show that it was replaced.
+            // Allow the documented limitation: the records come from a backup, the search did not
+            // find the newer volume, and the older volume does not show that it was replaced.
             current.retain(|id| !self.is_undetectable(id, overview, now));
             (self.required).retain(|id, own| *own != launch.workload || current.contains(id));
         }
@@ -237,10 +240,10 @@ impl Ledger {
         was_searched && !row.is_some_and(|row| row.is_attached || row.is_disputed)
     }
 
-    /// Judges that a volume with data has left its disk.
+    /// Checks the deletion of a volume with data.
     ///
     /// # Errors
-    /// If no order allows that.
+    /// If no order allows the deletion.
     pub fn delete(&mut self, volume: &str, now: Duration) -> Verdict {
         self.contents.remove(volume);
         // The scheduler's clock may drift.

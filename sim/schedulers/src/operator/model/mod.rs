@@ -1,4 +1,4 @@
-//! What an operator sees and orders, and what must then happen to data.
+//! The operator's view of the cluster, the orders, and what must then happen to data.
 
 mod approvals;
 mod draw;
@@ -13,7 +13,7 @@ pub use ledger::{Launch, Ledger};
 /// The id of the volumes of one instance.
 pub type VolumeId = String;
 
-/// The error has the name of the broken promise, and what was found.
+/// The result of a check. The error holds the name of the violated invariant, and what was found.
 pub type Verdict = Result<(), (&'static str, String)>;
 
 /// The kinds of apps. The operator has one app of each kind.
@@ -47,7 +47,7 @@ impl Workload {
     /// The apps of the only group.
     pub const IN_GROUP: [Workload; 2] = [Workload::Web, Workload::Database];
 
-    /// The id of its app.
+    /// The id of this workload's app.
     #[must_use]
     pub const fn id(self) -> &'static str {
         match self {
@@ -65,7 +65,7 @@ impl Workload {
         Workload::ALL.into_iter().find(|one| one.id() == id)
     }
 
-    /// The most instances that the operator orders.
+    /// The maximum number of instances that the operator requests.
     #[must_use]
     pub const fn instances_max(self) -> u32 {
         match self {
@@ -81,13 +81,13 @@ impl Workload {
 pub struct Build {
     /// The app.
     pub workload: Workload,
-    /// Differs for each build.
+    /// A unique number for this build.
     pub number: u64,
-    /// Whether its tasks exit soon after their start.
+    /// Whether the build's tasks exit soon after they start.
     pub is_broken: bool,
-    /// How many instances it has.
+    /// The number of instances.
     pub instances: u32,
-    /// How many canaries an upgrade to it has, if it is of [`Workload::Web`].
+    /// The number of canaries in a rolling update to this build. Only for [`Workload::Web`].
     pub canaries: u32,
     /// The memory of a task, in MiB.
     pub memory: u32,
@@ -113,65 +113,65 @@ pub struct Overview {
 pub struct AppRow {
     /// The app.
     pub workload: Workload,
-    /// How many instances it should have.
+    /// The target number of instances.
     pub instances: u32,
-    /// The [`Build::number`] of its latest version.
+    /// The [`Build::number`] of the app's latest version.
     pub build: u64,
-    /// Its tasks.
+    /// The app's tasks.
     pub tasks: Vec<TaskRow>,
 }
 
 /// A task in an [`AppRow`].
 #[derive(Clone, Debug)]
 pub struct TaskRow {
-    /// Its id.
+    /// The unique id.
     pub id: String,
-    /// The [`Build::number`] of its version.
+    /// The [`Build::number`] of the task's version.
     pub build: u64,
-    /// Whether it runs and is healthy.
+    /// Whether the task is running and healthy.
     pub is_serving: bool,
-    /// Whether it is unreachable, is being killed, or must move.
+    /// Whether the task is unreachable, is being killed, or must move.
     pub is_leaving: bool,
 }
 
 /// A deployment in an [`Overview`].
 #[derive(Clone, Debug)]
 pub struct DeploymentRow {
-    /// Its id.
+    /// The unique id.
     pub id: String,
-    /// The apps that it changes.
+    /// The apps that the deployment changes.
     pub apps: Vec<Workload>,
-    /// The apps that did not exist before it.
+    /// The apps that the deployment creates.
     pub creates: Vec<Workload>,
-    /// The apps whose tasks it replaces.
+    /// The apps whose tasks the deployment replaces.
     pub upgrades: Vec<Workload>,
 }
 
 /// A volume in an [`Overview`].
 #[derive(Clone, Debug)]
 pub struct VolumeRow {
-    /// Its id.
+    /// The unique id.
     pub id: VolumeId,
-    /// Its app.
+    /// The app that owns the volume.
     pub workload: Workload,
-    /// Its agent.
+    /// The id of the volume's agent.
     pub agent_id: String,
-    /// The host of its agent; `None` while a spare is being made.
+    /// The host of the volume's agent, or `None` while a spare volume is being created.
     pub host: Option<String>,
-    /// Whether it belongs to an instance.
+    /// Whether the volume belongs to an instance.
     pub is_attached: bool,
-    /// Whether its app waits for a decision about it.
+    /// Whether the app is waiting for the operator to decide about this volume.
     pub is_disputed: bool,
-    /// The task that uses it.
+    /// The task that uses the volume.
     pub task: Option<String>,
 }
 
 /// A host in an [`Overview`].
 #[derive(Clone, Debug)]
 pub struct HostRow {
-    /// Its name.
+    /// The host name.
     pub name: String,
-    /// The last id that its agent has had. A clone has that of its original at first.
+    /// The most recent id of the host's agent. A clone initially has the id of its original.
     pub agent_id: Option<String>,
     /// Whether the agent's process runs.
     pub is_running: bool,
@@ -265,7 +265,7 @@ pub enum Order {
     Mount(String),
     Teardown,
     Backup,
-    /// Returns the masters to the last backup.
+    /// Restores the masters from the last backup.
     Rescue,
 }
 
@@ -293,7 +293,8 @@ impl Overview {
         (self.deployments.iter()).find(|one| one.apps.contains(&workload))
     }
 
-    /// The order that gives a volume to its app, in place of another one if there is no room.
+    /// The order that attaches a volume to its app, replacing another volume if every instance
+    /// already has one.
     #[must_use]
     pub fn take_back(&self, volume: &VolumeRow) -> Order {
         let instances = self.app(volume.workload).map_or(0, |app| app.instances);

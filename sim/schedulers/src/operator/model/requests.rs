@@ -1,4 +1,5 @@
-//! Each request that an operator can send is in the model, or is listed here with a reason.
+//! Checks that each request that an operator can send is either in the model, or listed with a
+//! reason.
 
 const LISTED: &str = include_str!("requests.txt");
 const DRIVER: &str = concat!(

@@ -7,8 +7,8 @@ use std::time::Duration;
 use tepui_core::model::TaskState;
 use tepui_services::{PathId, Services, Task};
 
-/// A subscribed scheduler learns within this time that a host is lost. The masters of the scenarios
-/// need 9 s, or 15 s after an election.
+/// The time within which a subscribed scheduler must learn that a host is lost. The masters in
+/// these scenarios take 9 s, or 15 s after an election.
 const NOTICED_WITHIN: Duration = Duration::from_secs(25);
 
 pub(super) fn has_processes(cx: &Context<'_>, task: &Task) -> bool {
@@ -20,7 +20,7 @@ pub(super) fn has_processes(cx: &Context<'_>, task: &Task) -> bool {
 }
 
 impl SimulatedOperator {
-    /// Judges the launches that the leader has decided in its last step.
+    /// Checks the launches that the leader decided in its last step.
     pub(super) fn check_launches(&mut self, cx: &mut Context<'_>, leader: &Services) -> Verdict {
         let launched = leader.statistics().launched;
         if std::mem::replace(&mut self.launched, launched) == launched {
@@ -48,7 +48,7 @@ impl SimulatedOperator {
         Ok(())
     }
 
-    /// Judges the volumes that have left their disks.
+    /// Checks the volumes that have disappeared from their disks.
     pub(super) fn check_deletions(&mut self, cx: &mut Context<'_>) -> Verdict {
         for (volume, host) in self.ledger.contents().clone() {
             if has_volume(cx, &host, &volume) != Some(false) {
@@ -79,7 +79,7 @@ impl SimulatedOperator {
         }
     }
 
-    /// Checks what makes `tepui status` say that all is well.
+    /// Checks that `tepui status` would not wrongly report that all is well.
     pub(super) fn check_status(&mut self, cx: &mut Context<'_>, leader: &Services) -> Verdict {
         let now = cx.now();
         let is_overdue = |since: Duration| since.max(self.informed_since) + NOTICED_WITHIN < now;
@@ -89,7 +89,7 @@ impl SimulatedOperator {
                 && let Some(ended_at) = self.ended_at.get(&task.id)
                 && is_overdue(*ended_at)
             {
-                let found = format!("{} serves, but has ended at {ended_at:?}", task.id);
+                let found = format!("{} is shown as ready, but ended at {ended_at:?}", task.id);
                 return Err(("operator.nothing-dead-counts-as-running", found));
             }
         }

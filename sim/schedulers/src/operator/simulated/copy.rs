@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 use tepui_services::Request;
 
-/// After this time the command gives up, and leaves its spare.
+/// After this time the command gives up, and leaves its spare volume behind.
 const TIMEOUT: Duration = Duration::from_secs(8);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,9 +67,12 @@ impl Copy {
 }
 
 impl SimulatedOperator {
-    /// Takes the next step of a move or a restore. The command ends if it is not put back.
+    /// Runs the next step of a move or a restore. The command stops unless `copy` is stored again.
     pub(super) fn continue_copy(&mut self, cx: &mut Context<'_>, mut copy: Copy, seen: &Overview) {
-        let Some(stage) = copy.stages.front().filter(|_| cx.now() < copy.ends_at) else {
+        if cx.now() >= copy.ends_at {
+            return;
+        }
+        let Some(stage) = copy.stages.front() else {
             return;
         };
         let task = seen.volume(&copy.source).and_then(|one| one.task.clone());
@@ -79,7 +82,7 @@ impl SimulatedOperator {
                 self.send(cx, None, Input::Request(request));
                 true
             }
-            // The scheduler has refused the spare, or its answer was lost.
+            // The scheduler has rejected the spare volume, or its response was lost.
             (_, None) => return,
             (Stage::AwaitSpare, Some(spare)) => {
                 let is_listed = seen.volume(spare).is_some_and(|one| one.host.is_some());

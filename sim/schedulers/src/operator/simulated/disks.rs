@@ -17,8 +17,9 @@ pub(super) struct NewClone {
 }
 
 impl SimulatedOperator {
-    /// A leader can tell a clone from its original only if that runs, as the guide on hosts says.
-    /// So hosts are cloned only then, and no fault begins until the clone was refused once.
+    /// Whether the host can be cloned now. As documented, a leader can distinguish a clone from its
+    /// original only while the original runs. So hosts are cloned only then, and no fault starts
+    /// until the clone was rejected once.
     pub(super) fn can_clone(&self, cx: &Context<'_>, order: &Order) -> bool {
         let Order::CloneHost { of, to } = order else {
             return true;

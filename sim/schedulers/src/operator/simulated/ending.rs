@@ -1,5 +1,5 @@
-//! After the healing, the operator follows the warnings until all apps serve, and then removes
-//! everything.
+//! After all faults are healed, the operator follows the advice of the warnings until all apps are
+//! ready, and then removes everything.
 
 use super::checks::has_processes;
 use super::observe::{has_volume, volume_id};
@@ -10,7 +10,7 @@ use tepui_services::{PathId, Services};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
     Random,
-    /// This many apps have got a build that works.
+    /// Working builds are being deployed. The number counts the apps that already have one.
     Deploying(usize),
     Repairing,
     Removing,
@@ -73,7 +73,8 @@ impl SimulatedOperator {
                 false => Order::SetAside(volume.id.clone()),
             });
         }
-        // The operator gives a volume up only if its data is really gone, and `why` names it.
+        // The operator abandons a volume only if its data is really gone, and `tepui why` mentions
+        // it.
         let now = cx.leader_now()?;
         for volume in &overview.volumes {
             let id = super::apps::path(volume.workload);
@@ -100,7 +101,7 @@ impl SimulatedOperator {
         Some(Order::Steer(deployment.id.clone(), Steering::Promote))
     }
 
-    /// Why not all is well, or why the leader is wrong to say so.
+    /// Describes a remaining problem, or why the leader is wrong to report that all is well.
     pub(super) fn trouble(&self, cx: &Context<'_>, leader: &Services) -> Option<String> {
         if let Some(warning) = leader.data_warnings().first() {
             return Some(format!("{}: {}", warning.app, warning.text));
@@ -117,11 +118,14 @@ impl SimulatedOperator {
                 .filter(|task| task.is_serving())
                 .filter(|task| has_processes(cx, task))
                 .count();
-            // Status must also become right again: no app waits for an agent that has left.
+            // The status must recover too: no app may still wait for an agent that has left.
             let is_queued = leader.queue_entry(cx.leader_now()?, &app.id).is_some();
             if serving != wanted || view.deployment.is_some() || is_queued {
                 let why = leader.why(cx.leader_now()?, &app.id).unwrap_or_default();
-                return Some(format!("{}: {serving} of {wanted} serve. {why}", app.id));
+                return Some(format!(
+                    "{}: {serving} of {wanted} are ready. {why}",
+                    app.id
+                ));
             }
         }
         let overview = self.overview(leader);

@@ -1,4 +1,4 @@
-//! Carries the operator's orders out in the simulator.
+//! Executes the operator's orders in the simulator.
 
 mod apps;
 mod checks;
@@ -37,7 +37,7 @@ const KEEP_VOLUMES: Duration = Duration::from_secs(30);
 /// How often the hosts are compared with the ledger, and a move takes its next step.
 const LOOK_EVERY: Duration = Duration::from_millis(400);
 
-/// What a scenario may set.
+/// The settings that a scenario can change.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Settings {
     /// The mean time between two orders.
@@ -75,24 +75,25 @@ pub(crate) struct SimulatedOperator {
     repairs: usize,
     hosts: Vec<HostRow>,
     backup: Option<Arc<Entries>>,
-    /// The request without an answer. The operator gives one order at a time.
+    /// The pending request. The operator gives one order at a time.
     open: Option<(u64, Option<Order>)>,
     copy: Option<copy::Copy>,
     new_clone: Option<disks::NewClone>,
     /// The volumes whose disks are not mounted, each with its host.
     unmounted: BTreeMap<VolumeId, String>,
-    /// The leader's count of launches after its last step, and the launches that were judged.
+    /// The leader's launch count after its last step, and the launches that were checked.
     launched: u64,
     judged: BTreeSet<TaskId>,
-    /// The instances of which a process has started, and when one has first ended.
+    /// The instances for which a process has started, and when one of their processes first exited.
     started: BTreeSet<TaskId>,
     ended_at: BTreeMap<TaskId, Duration>,
     off_since: BTreeMap<String, Duration>,
-    /// How often the agent of each host had started at the last look.
+    /// How often the agent of each host had started at the last check.
     starts: BTreeMap<String, u64>,
     /// Since when the leader has been subscribed without a break.
     informed_since: Duration,
-    /// The volumes whose deletion has had an event, or may have lost it with a leader.
+    /// The volumes whose deletion was reported by an event, or whose event may have been lost in a
+    /// failover.
     reported: BTreeSet<VolumeId>,
 }
 
@@ -110,7 +111,7 @@ impl SimulatedOperator {
     fn look_at_hosts(&mut self, cx: &Context<'_>) {
         for host in &mut self.hosts {
             observe::update_host(cx, host);
-            // A host may have run for a moment between two looks.
+            // A host may have run briefly between two checks.
             let starts = cx.node(&host.name).map_or(0, |node| cx.starts_of(node));
             if self.starts.insert(host.name.clone(), starts) != Some(starts) || host.is_running {
                 self.off_since.remove(&host.name);
@@ -180,7 +181,8 @@ impl Users for SimulatedOperator {
             min_uptime: Duration::from_secs(1),
             keep_volumes: self.keep_volumes,
             reclaim: Reclaim::Never,
-            // Each check restores a scheduler, which lists all free ports.
+            // Keep the range small, because each check restores a scheduler, which lists all free
+            // ports.
             service_ports: 10_000..=10_099,
             ..Config::default()
         }
@@ -192,7 +194,7 @@ impl Users for SimulatedOperator {
     }
 
     fn on_wake(&mut self, cx: &mut Context<'_>, _token: u64) {
-        // Now and then the operator is away for long enough that timeouts pass.
+        // Occasionally the operator stays away long enough for timeouts to expire.
         let longest = match self.phase == Phase::Random && self.rng.chance(1, 30) {
             true => 60 * self.every,
             false => 2 * self.every,
@@ -211,7 +213,10 @@ impl Users for SimulatedOperator {
         if self.watch_clone(cx) {
             return;
         }
-        let Some(leader) = cx.leader().filter(|_| self.open.is_none()) else {
+        if self.open.is_some() {
+            return;
+        }
+        let Some(leader) = cx.leader() else {
             return;
         };
         let Some(leader) = leader.services() else {
@@ -299,7 +304,7 @@ impl Users for SimulatedOperator {
         {
             cx.intervene(Intervention::RestoredFromBackup(framework_id.clone()));
         }
-        // The previous leader may have stored an order to delete, and ended before its event.
+        // The previous leader may have stored a deletion, and died before it emitted the event.
         let keys = cx.leader().into_iter().flat_map(|one| one.entries().keys());
         let ordered = keys.filter_map(|key| key.strip_prefix("deletion:"));
         self.reported.extend(ordered.map(String::from));

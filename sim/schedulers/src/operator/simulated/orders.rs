@@ -94,7 +94,7 @@ pub(super) fn follow_up(order: &Order, changed: &Changed) -> Option<Request> {
     (wipes && has_removed).then(|| Request::WipeRemoved(changed.deployment.version))
 }
 
-/// The action for an order that the masters or a host carry out. Maintenance stands for
+/// The intervention for an order that the masters or a host execute. Maintenance stands for
 /// MasterRequest::UpdateMaintenanceSchedule, MasterRequest::StartMaintenance and
 /// MasterRequest::StopMaintenance.
 fn intervention(order: &Order, cx: &Context<'_>) -> Option<Intervention> {

@@ -1,7 +1,7 @@
-//! The services scheduler, with a copy of its stored entries.
+//! The app scheduler, wrapped with a copy of its stored entries.
 //!
-//! A rescue replaces the entries by those of a backup, and the next leader starts from them. That
-//! is all that the scheduler sees of a rescue. The masters' own records are not turned back.
+//! A rescue replaces the entries with those of a backup, and the next leader starts from them. That
+//! is all that the scheduler sees of a rescue. The masters' own records are not rolled back.
 
 use crate::successor;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ pub(crate) enum Input {
 
 #[derive(Debug)]
 pub(crate) struct Rescuable {
-    /// `None` from a rescue until this leader has stepped down.
+    /// The scheduler, or `None` from a rescue until this leader has stepped down.
     services: Option<Services>,
     entries: Entries,
     config: Config,
@@ -49,7 +49,7 @@ impl Rescuable {
 impl Replicated for Rescuable {
     type Config = Config;
     type Request = Input;
-    /// `None` for a rescue, and for a request that arrives after it.
+    /// The scheduler's response, or `None` for a rescue and for requests that arrive after it.
     type Answer = Option<Answer>;
     type Output = Output;
 

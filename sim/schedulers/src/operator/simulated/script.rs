@@ -1,5 +1,5 @@
-//! Ends the random orders at some time, and later gives one chosen order. The test of predictions
-//! asks its tools in between.
+//! Stops the random orders at a set time, and later gives one chosen order. The prediction test
+//! queries its tools in between.
 
 use super::rescuable::{Input, Rescuable};
 use super::{Context, Settings, SimulatedOperator, apps, observe};
@@ -41,7 +41,7 @@ pub fn services_of(logic: &dyn Any) -> Option<&Services> {
     logic.downcast_ref::<Rescuable>()?.services()
 }
 
-/// What the operator sees.
+/// Builds the operator's view of the cluster.
 #[must_use]
 pub fn overview(leader: &Services, hosts: &[HostRow]) -> Overview {
     observe::overview(leader, hosts)
@@ -71,7 +71,7 @@ impl Scripted {
 }
 
 impl SimulatedOperator {
-    /// Returns whether the random orders have ended.
+    /// Advances the script. Returns whether the random orders have stopped.
     pub(super) fn follow_script(
         &mut self,
         cx: &mut Context<'_>,
@@ -84,7 +84,9 @@ impl SimulatedOperator {
         };
         self.store_for_export(cx, &mut scripted);
         let moving = leader.moving_tasks();
-        if let Some(term) = cx.term().filter(|_| moving != scripted.moving) {
+        if moving != scripted.moving
+            && let Some(term) = cx.term()
+        {
             cx.request_in(term, Input::Request(Request::StoreMoves));
             scripted.moving = moving;
         }
@@ -111,7 +113,7 @@ impl SimulatedOperator {
         true
     }
 
-    /// As the driver of a real scheduler does.
+    /// Stores the state that an export needs, as the driver of a real scheduler does.
     fn store_for_export(&self, cx: &mut Context<'_>, scripted: &mut Scripted) {
         let Some(term) = cx.term() else {
             return;

@@ -13,16 +13,16 @@ use tepui_sim::replicated::Finding;
 use tepui_sim::scenario::Behaviour;
 use tepui_sim::units::show_duration;
 
-/// So many results of steps are listed. A step may be repeated without end.
+/// The maximum number of step results that are listed, because a step may repeat indefinitely.
 const FINDINGS_MAX: usize = 100;
-/// How soon a user promotes canaries that serve.
+/// How soon a user promotes canaries that are ready.
 const PROMOTES_WITHIN: Duration = Duration::from_secs(1);
 
-/// What a request belongs to.
+/// The purpose of a request.
 #[derive(Debug)]
 pub(super) enum Label {
     Start,
-    /// The last one of [`Changes::open`].
+    /// The request belongs to the last entry of [`Changes::open`].
     Step,
     Promotion,
 }
@@ -30,7 +30,7 @@ pub(super) enum Label {
 /// A step whose deployment has not ended.
 #[derive(Debug)]
 struct Open {
-    /// Such as `deploy /shop`.
+    /// The name of the step, such as `deploy /shop`.
     name: String,
     since: Duration,
     apps: BTreeSet<PathId>,
@@ -38,26 +38,26 @@ struct Open {
     has_effect: bool,
     /// The root's version before the step.
     after: Version,
-    /// Whether the scenario gives it a program that does not work.
+    /// Whether the scenario deliberately deploys a program that does not work.
     is_meant_to_fail: bool,
 }
 
 impl Open {
-    /// How its deployment has ended, and whether that fails the run.
+    /// Describes how the step's deployment ended, and whether that fails the run.
     fn result(&self, leader: &Services, took: Duration) -> (String, bool) {
-        let setbacks = self.apps.iter().filter_map(|id| leader.app(id)?.setback);
-        let failures = setbacks.filter(|one| {
+        let unsuccessful = self.apps.iter().filter_map(|id| leader.app(id)?.setback);
+        let failures = unsuccessful.filter(|one| {
             one.version > self.after
                 && matches!(one.outcome, Outcome::Failed | Outcome::Reverted(_))
         });
         let took = show_duration(took);
-        // An app that stays as it failed counts more than one that returns.
+        // An app that stays in its failed state is worse than one that was rolled back.
         match failures.max_by_key(|one| one.outcome == Outcome::Failed) {
             Some(one) if one.outcome == Outcome::Failed => {
                 (format!("failed after {took}. {}", one.why), true)
             }
             Some(one) => (
-                format!("returned after {took}. {}", one.why),
+                format!("rolled back after {took}. {}", one.why),
                 !self.is_meant_to_fail,
             ),
             None if self.has_effect => (format!("done after {took}"), false),
@@ -104,7 +104,7 @@ fn one_app(id: &PathId, change: AppChange) -> Change {
     Change::Apps { apps, mode }
 }
 
-/// What `tepui rollback` requests.
+/// The request that `tepui rollback` would send.
 fn roll_back(cx: &Context<'_>, leader: &Services, id: &PathId) -> Option<Change> {
     if let Some(deployment) = leader.app(id)?.deployment {
         return Some(Change::Rollback(deployment));
@@ -114,7 +114,7 @@ fn roll_back(cx: &Context<'_>, leader: &Services, id: &PathId) -> Option<Change>
 }
 
 impl AppUsers {
-    /// Call this while no request is open.
+    /// Starts the next step that is due. Call this only while no request is pending.
     pub(super) fn proceed_with_steps(&mut self, cx: &mut Context<'_>, leader: &Services) {
         if self.changes.open.is_empty() && self.changes.due.is_empty() {
             return;
@@ -153,7 +153,7 @@ impl AppUsers {
         }
     }
 
-    /// Promotes the canaries that serve, and that would wait forever.
+    /// Promotes canaries that are ready and would otherwise wait forever.
     pub(super) fn promote(&mut self, cx: &mut Context<'_>) {
         self.changes.is_watching = false;
         let Some((leader, now)) = cx.leader().zip(cx.leader_now()) else {
@@ -167,12 +167,13 @@ impl AppUsers {
         };
         let mut apps = self.changes.open.iter().flat_map(|open| &open.apps);
         let waiting = apps.find(waits).and_then(|id| leader.app(id)?.deployment);
-        match waiting.filter(|_| self.requests.is_empty()) {
-            Some(id) => {
-                let request = Request::Control(id, Control::Promote { force: false });
-                self.requests.push(cx, Label::Promotion, request);
-            }
-            None => self.proceed(cx),
+        if self.requests.is_empty()
+            && let Some(id) = waiting
+        {
+            let request = Request::Control(id, Control::Promote { force: false });
+            self.requests.push(cx, Label::Promotion, request);
+        } else {
+            self.proceed(cx);
         }
     }
 
@@ -204,7 +205,7 @@ impl AppUsers {
             [app, ..] => format!("{verb} {app} and {} more", apps.len() - 1),
         };
         if changes.is_empty() {
-            let found = "refused: no other definition of the app has served".into();
+            let found = "refused: no other definition of the app has ever been ready".into();
             return self.changes.record(cx, name, found, true);
         }
         let apps: BTreeSet<PathId> = apps.into_iter().cloned().collect();
@@ -238,16 +239,18 @@ impl AppUsers {
             self.serving.on_changed(leader);
         }
         if matches!(one.label, Label::Promotion) {
-            // It is refused while the canaries of another app do not serve, and is then repeated.
+            // The promotion is rejected while the canaries of another app are not ready, and is
+            // then retried.
             if matches!(one.answer, Ok(Ok(_))) {
-                let found = "as soon as they served, because autoPromoteSeconds is not set".into();
+                let found =
+                    "as soon as they were ready, because autoPromoteSeconds is not set".into();
                 (self.changes).record(cx, "canaries promoted".into(), found, false);
             }
             return;
         }
         let is_step = matches!(one.label, Label::Step);
         // The first attempt may have made the change.
-        if let Some(open) = self.changes.open.last_mut().filter(|_| is_step) {
+        if is_step && let Some(open) = self.changes.open.last_mut() {
             open.has_effect |= one.was_repeated;
         }
         let why = match one.answer {
@@ -269,12 +272,10 @@ impl AppUsers {
         };
         if let Some(why) = why {
             let is_last = is_step && self.requests.is_empty();
-            let name = self
-                .changes
-                .open
-                .last()
-                .filter(|_| is_step)
-                .map_or("deploy".into(), |open| open.name.clone());
+            let name = match self.changes.open.last() {
+                Some(open) if is_step => open.name.clone(),
+                _ => String::from("deploy"),
+            };
             self.changes.open.pop_if(|_| is_last);
             (self.changes).record(cx, name, format!("refused: {why}"), true);
         } else if is_step && self.requests.is_empty() {
@@ -283,7 +284,7 @@ impl AppUsers {
     }
 }
 
-/// Why the scheduler has refused a request, with each broken rule.
+/// Why the scheduler rejected a request, including each violated rule.
 #[must_use]
 pub fn refusal(error: &Error) -> String {
     let Error::Invalid(problems) = error else {

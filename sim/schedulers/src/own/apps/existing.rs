@@ -1,4 +1,4 @@
-//! The instances that run at the beginning, if a scenario starts from the copy of a cluster.
+//! The instances that are already running when a scenario starts from a cluster snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,16 +9,17 @@ use tepui_services::{App, PathId, Task};
 /// What the program of an instance does at the beginning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition {
-    /// It answers.
+    /// The program is ready.
     Serving,
-    /// It answers after its usual time to start.
+    /// The program becomes ready after its usual startup time.
     Starting,
-    /// It never answers again.
+    /// The program never becomes ready again.
     Failing,
 }
 
 impl Condition {
-    /// By what the scheduler has stored about an instance whose agent answers.
+    /// Derives the condition from what the scheduler has stored about an instance on a responsive
+    /// agent.
     #[must_use]
     pub fn of(task: &Task) -> Condition {
         let mut checks = task.health.iter();
@@ -38,18 +39,18 @@ impl Condition {
 /// An instance that runs at the beginning.
 #[derive(Clone, Debug)]
 pub struct Existing {
-    /// The scheduler's record of it.
+    /// The scheduler's record of the instance.
     pub task: Arc<Task>,
-    /// What its program does.
+    /// What the instance's program does.
     pub condition: Condition,
     /// How many of its processes run. Only a pod has more than one.
     pub processes: usize,
 }
 
-/// What makes new tasks fail at once.
+/// Conditions that make new tasks fail immediately.
 #[derive(Clone, Debug, Default)]
 pub struct Defects {
-    /// By app, the versions of which all tasks have failed.
+    /// For each app, the versions whose tasks have all failed.
     pub versions: BTreeMap<PathId, Vec<Arc<App>>>,
     /// The keys of the volumes whose data is missing.
     pub missing_volumes: BTreeSet<Arc<str>>,
@@ -70,5 +71,5 @@ impl Defects {
     }
 }
 
-/// By the id of the instance.
+/// The existing instances, by instance id.
 pub type ExistingInstances = BTreeMap<TaskId, Existing>;

@@ -1,4 +1,4 @@
-//! The users of a scenario's own apps.
+//! The simulated users of the `apps` workload.
 
 mod changes;
 mod existing;
@@ -37,7 +37,7 @@ use tepui_workload::{Agent, SecretVersions};
 
 type Context<'a> = tepui_sim::replicated::Context<'a, Services>;
 
-/// What a scenario says about its apps. All of it was checked.
+/// The validated settings, steps and assertions of a scenario's apps.
 #[derive(Debug, Default)]
 pub struct AppScript {
     /// The scheduler's settings.
@@ -46,15 +46,15 @@ pub struct AppScript {
     pub agents: usize,
     /// The first definitions. With `placed`, each app has only its placed instances here.
     pub first: Vec<Change>,
-    /// Gives the apps their other instances, once the placed ones serve.
+    /// The change that adds the remaining instances, once the placed instances are ready.
     pub rest: Option<Change>,
     /// The agent of each placed instance.
     pub placed: BTreeMap<PathId, Vec<String>>,
-    /// The instances that run at the beginning; `None` unless the run begins with a copy.
+    /// The instances that are running at the start. `None` unless the run starts from a snapshot.
     pub existing: Option<ExistingInstances>,
-    /// What makes tasks fail in that copy.
+    /// The conditions that make tasks fail in the snapshot.
     pub defects: Defects,
-    /// The agents of that copy that take tasks.
+    /// The agents of the snapshot that accept tasks.
     pub open_agents: Vec<Agent>,
     /// How the programs of the first definitions behave.
     pub behave: BTreeMap<PathId, Behaviour>,
@@ -64,22 +64,22 @@ pub struct AppScript {
     pub waiting_steps: BTreeSet<usize>,
     /// The secrets that the definitions name.
     pub secrets: SecretVersions,
-    /// What the API would say about settings that have no effect.
+    /// The hints that the API would return about settings that have no effect.
     pub hints: Vec<String>,
-    /// How many instances must serve.
+    /// How many instances of each app must be ready.
     pub serving: BTreeMap<PathId, u32>,
-    /// The node from which instances must be reached.
+    /// The node from which instances must be reachable.
     pub clients_at: Option<String>,
 }
 
-/// One step.
+/// One scenario step that changes apps.
 #[derive(Debug)]
 pub enum AppOrder {
     /// The changes, and the apps that they define, each with the behaviour of its new version.
     Deploy(Vec<Change>, BTreeMap<PathId, Behaviour>),
     /// Sets the number of an app's instances.
     Scale(PathId, u32),
-    /// Undoes an app's open deployment, or else its last change.
+    /// Rolls back an app's running deployment, or else its last change.
     RollBack(PathId),
     /// Replaces all instances of an app.
     Restart(PathId),
@@ -126,11 +126,11 @@ impl AppSettings {
 
 #[derive(Debug)]
 enum Due {
-    /// The next look whether the agents of placed instances have registered.
+    /// The next check whether the agents of placed instances have registered.
     Start,
     /// The process becomes healthy, or hangs.
     Health(TaskId),
-    /// The next look whether canaries wait for a user.
+    /// The next check whether canaries are waiting for promotion.
     Promote,
     /// The next request for the moves of the evacuation with this id.
     Moves(u64),
@@ -166,9 +166,12 @@ impl AppUsers {
         self.requests.push(cx, label, request);
     }
 
-    /// Call this when a request or a deployment may have ended.
+    /// Continues with the next request or step. Call this when a request or a deployment may have
+    /// finished.
     fn proceed(&mut self, cx: &mut Context<'_>) {
-        if let Some(leader) = cx.leader().filter(|_| self.requests.is_empty()) {
+        if self.requests.is_empty()
+            && let Some(leader) = cx.leader()
+        {
             self.proceed_with_start(cx, leader);
             self.proceed_with_steps(cx, leader);
         }
@@ -182,7 +185,8 @@ impl Users for AppUsers {
     fn new(settings: &AppSettings, rng: Rng) -> AppUsers {
         let mut programs = Programs::default();
         for existing in settings.script.existing.iter().flat_map(BTreeMap::values) {
-            // It has opened its volumes already. Its condition says whether it works.
+            // An existing instance has already opened its volumes, so only its condition decides
+            // whether it works.
             programs.on_launch(&existing.task, &Defects::default());
         }
         AppUsers {
@@ -251,7 +255,7 @@ impl Users for AppUsers {
     }
 
     fn on_call(&mut self, cx: &mut Context<'_>, _term: u64, call: &Call) {
-        // The kill of such a task has no event.
+        // No event reports the kill of a task that the scheduler has already given up.
         if let Call::Kill { task_id, .. } = call
             && (cx.leader())
                 .is_some_and(|leader| leader.task(&Task::instance_of(task_id)).is_none())
@@ -262,7 +266,8 @@ impl Users for AppUsers {
 
     fn on_leader(&mut self, cx: &mut Context<'_>, term: u64) {
         cx.request_in(term, Request::Secrets(self.script.secrets.clone()));
-        // Only then are the settings those of a real scheduler, which an export may need.
+        // Only a run from a snapshot has the settings of a real scheduler, which an export may
+        // need.
         if self.script.existing.is_some() {
             cx.request_in(term, Request::StoreSettings);
         }
@@ -282,7 +287,7 @@ impl Users for AppUsers {
         };
         let id = Task::instance_of(&process.task.task_id);
         let is_last = self.serving.on_end(&id);
-        // A pod goes on without a container that has done its work.
+        // A pod keeps running after one of its containers has finished successfully.
         if is_last || status != Some(0) {
             self.stop_serving(cx, &id, &what);
         }
@@ -318,7 +323,8 @@ impl Users for AppUsers {
 
     fn missing(&self, cx: &Context<'_>) -> Option<String> {
         let not_accepted = || "a change has not been accepted yet".to_owned();
-        // A step that waits is explained by the deployment before it.
+        // Skip a step that waits for an earlier deployment, because that deployment is reported
+        // instead.
         let is_due = |(index, _): &(usize, Duration)| !self.script.waiting_steps.contains(index);
         let is_idle = self.requests.is_empty() && !self.changes.due.front().is_some_and(is_due);
         (self.start.missing(cx))

@@ -10,7 +10,7 @@ use tepui_services::{Answer, PathId, Request, Services};
 use tepui_sim::replicated::{Evacuation, Intervention};
 use tepui_sim::units::show_duration;
 
-/// As the command, which repeats its request because a move is only a lease.
+/// The same interval as in `tepui drain`, which repeats its request because a move is only a lease.
 const REPEAT_EVERY: Duration = Duration::from_millis(250);
 const MOVES_AT_ONCE: usize = 500;
 
@@ -21,12 +21,12 @@ struct Open {
     leaving: Vec<TaskId>,
     /// The ids of the last requests.
     sent: Vec<u64>,
-    /// Why the scheduler has refused one of them.
+    /// Why the scheduler rejected one of these requests.
     refused: Option<String>,
 }
 
 impl Open {
-    /// Returns whether a task is left to move.
+    /// Updates the list of tasks to move. Returns whether any is left.
     fn update(&mut self, leader: &Services) -> bool {
         self.leaving.retain(|id| leader.task(id).is_some());
         if !self.leaving.is_empty() {
@@ -55,7 +55,7 @@ impl Open {
         }
     }
 
-    /// What the command would say that it waits for.
+    /// What `tepui drain` would report that it is waiting for.
     fn why(&self, cx: &Context<'_>) -> String {
         let Some((leader, now)) = cx.leader().zip(cx.leader_now()) else {
             return "The scheduler has no leader.".into();
@@ -65,7 +65,7 @@ impl Open {
         };
         match leader.why(now, &app) {
             Some(why) => format!("{app}: {why}"),
-            None => format!("{app}: its replacement does not serve yet."),
+            None => format!("{app}: its replacement is not ready yet."),
         }
     }
 }

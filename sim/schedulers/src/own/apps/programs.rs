@@ -22,7 +22,8 @@ use tepui_sim::scenario::Behaviour;
 #[derive(Debug, Default)]
 pub(super) struct Programs {
     known: BTreeMap<PathId, Vec<(Arc<App>, Behaviour)>>,
-    /// For a definition that is not known yet, if a step has deployed the app.
+    /// The behaviour from the latest step that deployed each app, for definitions that have not
+    /// been seen yet.
     newest: BTreeMap<PathId, Behaviour>,
     /// The tasks whose processes have not started.
     launched: BTreeMap<TaskId, Launched>,
@@ -31,7 +32,7 @@ pub(super) struct Programs {
 #[derive(Debug)]
 struct Launched {
     app: Arc<App>,
-    /// The index of its container in a pod.
+    /// The index of the task's container in its pod.
     container: usize,
     is_defective: bool,
 }
@@ -48,7 +49,7 @@ impl Programs {
         }
     }
 
-    /// Call this before the new definitions are sent.
+    /// Records the behaviours of a deployment. Call this before the new definitions are sent.
     pub fn on_deploy(
         &mut self,
         leader: &Services,
@@ -56,7 +57,7 @@ impl Programs {
         behave: &BTreeMap<PathId, Behaviour>,
     ) {
         for (id, behaviour) in behave {
-            // The present definition may not have started a process yet.
+            // The current definition may not have started a process yet.
             if let Some(view) = leader.app(id) {
                 self.behaviour(script, &view.definition.app);
             }
@@ -80,7 +81,7 @@ impl Programs {
     }
 }
 
-/// The health check that the agent makes, with its timeout.
+/// The health check that the agent runs, with its timeout.
 fn agent_check(app: &App, container: usize, is_placed: bool) -> Option<(HealthPolicy, Duration)> {
     let mut checks = app.health_checks.iter();
     let check = match &app.pod {
@@ -88,7 +89,8 @@ fn agent_check(app: &App, container: usize, is_placed: bool) -> Option<(HealthPo
         None => checks.find(|check| check.protocol.is_by_agent())?,
     };
     let policy = HealthPolicy {
-        // A placed instance has run for long.
+        // A placed instance counts as having run for a long time, so its check has no initial
+        // delay.
         delay: if is_placed {
             Duration::ZERO
         } else {
@@ -165,7 +167,7 @@ impl AppUsers {
         cx.run_program(process, program);
     }
 
-    /// Makes a check for the leader of `term`.
+    /// Runs a check for the leader of `term`.
     pub(super) fn probe(&mut self, cx: &mut Context<'_>, term: u64, probe: Probe) {
         let id = probe.id;
         let now = cx.now();

@@ -1,4 +1,4 @@
-//! Counts the instances that really serve, whatever the scheduler assumes.
+//! Counts the instances that are really ready, regardless of the scheduler's view.
 
 use super::{AppScript, AppUsers, Context};
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,16 +11,16 @@ use tepui_sim::replicated::{Finding, Process};
 use tepui_sim::units::show_duration;
 use tepui_workload::Census;
 
-/// A failure names so many apps.
+/// The maximum number of apps in a failure message.
 const APPS_SHOWN: usize = 3;
 
 #[derive(Debug)]
 struct Instance {
     app: PathId,
     host: NodeIndex,
-    /// When all of its processes answer. Only a pod has more than one.
+    /// The period in which all of the instance's processes respond. Only a pod has more than one.
     healthy: Range<Duration>,
-    /// How many of them have not started, and how many run.
+    /// How many of the instance's processes have not started, and how many are running.
     unstarted: usize,
     running: usize,
     is_placed: bool,
@@ -28,18 +28,19 @@ struct Instance {
     serves: bool,
 }
 
-/// What is known about a demand, once enough instances have served.
+/// The state of a `serving` assertion, once enough instances have been ready.
 #[derive(Debug)]
 struct Watched {
-    /// When enough served for the first time, and how many faults had begun by then.
+    /// When enough instances were first ready, and how many faults had started by then.
     since: (Duration, u64),
     fewest: usize,
-    /// The first moment with too few, and what happened then.
+    /// The first time at which too few instances were ready, and what happened then.
     broken: Option<(Duration, String)>,
 }
 
 impl Watched {
-    /// `needs_fault` tells that only a later fault can test the demand.
+    /// The result of the assertion. With `needs_fault`, it counts as tested only if a fault started
+    /// later.
     fn result(&self, cx: &Context<'_>, needs_fault: bool) -> (Option<Duration>, String) {
         let (fewest, (at, faults)) = (self.fewest, self.since);
         let since = show_duration(at);
@@ -48,7 +49,9 @@ impl Watched {
             None if faults == 0 => (None, format!("never fewer than {fewest}")),
             None if needs_fault && faults == cx.faults() => {
                 let advice = "begin the faults later, or use `placed`";
-                let found = format!("enough first serve at {since}, after the last fault began");
+                let found = format!(
+                    "enough instances are first ready at {since}, after the last fault began"
+                );
                 (Some(at), format!("{found}: {advice}"))
             }
             None => (None, format!("never fewer than {fewest} from {since} on")),
@@ -64,13 +67,14 @@ pub(super) struct Serving {
     watched: BTreeMap<PathId, Watched>,
     /// The instances of each app as of the last answer, for times without a leader.
     defined: BTreeMap<PathId, usize>,
-    /// The apps that were not settled at the beginning, each with the instances that served then.
+    /// The apps that had not converged at the start, each with the number of instances that were
+    /// ready then.
     excused: BTreeMap<PathId, usize>,
-    /// Whether an app on every agent is unsettled while it waits for any agent.
+    /// Whether an `every_agent` app counts as not converged while it waits for any agent.
     counts_agents: bool,
 }
 
-/// Whether an app on every agent waits for room on an agent that takes tasks.
+/// Whether an `every_agent` app is waiting for capacity on an agent that accepts tasks.
 fn lacks_agents(cx: &Context<'_>, view: &AppView, script: &AppScript) -> bool {
     let app = &view.definition.app;
     if !app.every_agent || app.instances == 0 {
@@ -82,7 +86,7 @@ fn lacks_agents(cx: &Context<'_>, view: &AppView, script: &AppScript) -> bool {
     if leader.queue_entry(now, &app.id).is_none() {
         return false;
     }
-    // The queue also counts the agents that an operator has closed.
+    // The queue also counts agents that an operator has drained or deactivated.
     let usable = cx.usable_agents();
     let census = Census::new(&app.constraints);
     let covered = BTreeSet::from_iter(view.tasks.values().map(|task| &task.agent.id));
@@ -101,7 +105,7 @@ fn wanted(view: &AppView) -> usize {
     reachable.count().max(1)
 }
 
-/// What `tepui why` says about an app, after a full stop.
+/// What `tepui why` reports about an app, prefixed with a full stop.
 fn why(cx: &Context<'_>, id: &PathId) -> String {
     let leader = cx.leader().zip(cx.leader_now());
     let Some((leader, now)) = leader else {
@@ -119,7 +123,8 @@ impl Serving {
         }
     }
 
-    /// Call this when a run that began with a copy is ready for its steps.
+    /// Exempts the apps that have not converged yet. Call this when a run from a snapshot is ready
+    /// for its steps.
     pub fn excuse_unsettled(&mut self, cx: &Context<'_>, leader: &Services, script: &AppScript) {
         for view in leader.apps(&PathId::root()) {
             let id = &view.definition.app.id;
@@ -132,12 +137,12 @@ impl Serving {
         self.counts_agents = true;
     }
 
-    /// Call this when a step changes an app. It must then become as it is defined.
+    /// Removes an app's exemption, so that it must converge. Call this when a step changes the app.
     pub fn end_excuse(&mut self, app: &PathId) {
         self.excused.remove(app);
     }
 
-    /// `processes` is how many the instance has.
+    /// Adds a process of an instance. `processes` is the total number that the instance has.
     pub fn add(
         &mut self,
         process: &Process,
@@ -164,12 +169,12 @@ impl Serving {
         one.running += 1;
     }
 
-    /// `None` until the instance's first process has started.
+    /// Whether the instance is a placed one. `None` until its first process has started.
     pub fn is_placed(&self, task_id: &TaskId) -> Option<bool> {
         Some(self.instances.get(task_id)?.is_placed)
     }
 
-    /// A process has ended. Returns whether it was the instance's last one.
+    /// Records that a process has exited. Returns whether it was the instance's last process.
     pub fn on_end(&mut self, task_id: &TaskId) -> bool {
         self.instances.get_mut(task_id).is_none_or(|one| {
             one.running -= 1;
@@ -187,7 +192,7 @@ impl Serving {
         self.defined = apps.map(entry).collect();
     }
 
-    /// When the task's process answers; `None` if it does not run.
+    /// The period in which the task's process responds, or `None` if it is not running.
     pub fn healthy(&self, task_id: &TaskId) -> Option<Range<Duration>> {
         Some(self.instances.get(task_id)?.healthy.clone())
     }
@@ -202,16 +207,21 @@ impl Serving {
         self.counts.get(app).copied().unwrap_or(0)
     }
 
-    /// Describes the app if fewer instances serve than it should have.
+    /// Describes the app if fewer instances are ready than it should have.
     pub fn shortfall(&self, cx: &Context<'_>, id: &PathId) -> Option<String> {
         let view = cx.leader().and_then(|leader| leader.app(id));
         let wanted = view.as_ref().map(wanted);
         let count = self.count(id);
         let wanted = wanted.or(self.defined.get(id).copied())?;
-        (count < wanted).then(|| format!("{count} of {wanted} of {id} serve{}", why(cx, id)))
+        (count < wanted).then(|| {
+            format!(
+                "{count} of {wanted} instances of {id} are ready{}",
+                why(cx, id)
+            )
+        })
     }
 
-    /// Describes the apps that are not as they are defined.
+    /// Describes the apps that have not converged to their definitions.
     pub fn unsettled(&self, cx: &Context<'_>, script: &AppScript) -> Option<String> {
         let leader = cx.leader()?;
         let views = leader.apps(&PathId::root());
@@ -230,17 +240,20 @@ impl Serving {
                     None => return None,
                 };
                 let why = why(cx, id);
-                // The apps that have finished their part are not the cause.
-                (count < wanted || !why.is_empty())
-                    .then(|| format!("{id}: {count} of {wanted} instances serve{deployment}{why}"))
+                // Omit apps that have finished their part of the deployment, because they are not
+                // the cause.
+                (count < wanted || !why.is_empty()).then(|| {
+                    format!("{id}: {count} of {wanted} instances are ready{deployment}{why}")
+                })
             };
             let found: Vec<String> = views.iter().filter_map(one).take(APPS_SHOWN).collect();
             (!found.is_empty()).then(|| found.join(" "))
         };
-        // A task that the scheduler has given up may still serve, but will be killed. This count
-        // visits every task, so it is made only when nothing else is missing.
+        // A task that the scheduler has given up may still be ready, but will be killed. This count
+        // visits every task, so it is computed only when nothing else is missing.
         let lasting = |view: &AppView| {
-            // Its instances may serve for a while before the scheduler counts them.
+            // The instances of an exempt app may be ready for a while before the scheduler counts
+            // them.
             if self.excused.contains_key(&view.definition.app.id) {
                 return self.count(&view.definition.app.id);
             }
@@ -263,7 +276,8 @@ impl Serving {
             let (broken_at, found) = match self.watched.get(id) {
                 None if *least == 0 => (None, "never fewer than 0".into()),
                 None => {
-                    let found = format!("{least} instances of {id} never served{}", why(cx, id));
+                    let found =
+                        format!("{least} instances of {id} were never ready{}", why(cx, id));
                     (Some(cx.now()), found)
                 }
                 Some(watched) => {
@@ -289,7 +303,8 @@ impl AppUsers {
         }
     }
 
-    /// Finds out whether a task serves now. `what` is the cause if it has stopped serving.
+    /// Updates whether a task is ready. `what` describes the cause, in case it has stopped being
+    /// ready.
     pub(super) fn recount(&mut self, cx: &mut Context<'_>, task_id: &TaskId, what: &str) {
         let serving = &mut self.serving;
         let now = cx.now();
@@ -309,9 +324,9 @@ impl AppUsers {
         let count = *count;
         cx.gauge(format!("serving {app}"), count);
         if !serves {
-            cx.note(|| format!("{task_id} on {host} {what}: {count} of {app} serve"));
+            cx.note(|| format!("{task_id} on {host} {what}: {count} of {app} ready"));
         } else if self.changes.is_deploying(app) {
-            cx.note(|| format!("{task_id} on {host} is healthy: {count} of {app} serve"));
+            cx.note(|| format!("{task_id} on {host} is healthy: {count} of {app} ready"));
             cx.occur("new-instance-serves");
         }
         let Some(least) = self.script.serving.get(app).map(|least| *least as usize) else {
@@ -321,7 +336,7 @@ impl AppUsers {
             watched.fewest = watched.fewest.min(count);
             if count < least && watched.broken.is_none() {
                 let at = show_duration(now);
-                let found = format!("{count} of {app} serve at {at}, when a task on {host} {what}");
+                let found = format!("{count} of {app} ready at {at}, when a task on {host} {what}");
                 watched.broken = Some((now, found));
             }
         } else if count >= least {

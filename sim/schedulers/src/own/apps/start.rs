@@ -1,7 +1,7 @@
-//! Sends the first definitions, and puts the placed instances on their agents.
+//! Sends the initial definitions, and puts the placed instances on their agents.
 //!
 //! The real scheduler launches them. It first receives only the placed instances, so that no other
-//! instance takes their room.
+//! instance takes their capacity.
 
 use super::{AppUsers, Context, Due, Label};
 use std::collections::BTreeMap;
@@ -31,7 +31,8 @@ enum Phase {
 #[derive(Debug, Default)]
 pub(super) struct Start {
     phase: Phase,
-    /// How many placed instances have not started on each agent. No entry is empty or zero.
+    /// How many placed instances have not started yet, by app and agent. Empty and zero entries are
+    /// removed.
     left: BTreeMap<PathId, BTreeMap<NodeIndex, usize>>,
     /// The first instance that started on another agent.
     misplaced: Option<(Duration, String)>,
@@ -42,7 +43,7 @@ impl Start {
         self.phase == Phase::Done
     }
 
-    /// Returns whether the process is a placed instance.
+    /// Records the start of a process. Returns whether it is a placed instance.
     pub fn on_process(&mut self, app: &PathId, process: &Process) -> bool {
         let Some(hosts) = self.left.get_mut(app) else {
             return false;
@@ -86,7 +87,7 @@ impl Start {
         let (broken_at, found) = self.misplaced.clone().or(missing).unzip();
         Finding {
             demand: "placed".into(),
-            found: found.unwrap_or_else(|| "all served on their agents".into()),
+            found: found.unwrap_or_else(|| "all were ready on their agents".into()),
             broken_at,
         }
     }
@@ -126,7 +127,7 @@ impl AppUsers {
         self.start.phase = Phase::Placing;
     }
 
-    /// Call this while no request is open.
+    /// Advances the initial deployment. Call this only while no request is pending.
     pub(super) fn proceed_with_start(&mut self, cx: &mut Context<'_>, leader: &Services) {
         if self.start.phase == Phase::Placing && self.start.left.is_empty() {
             if !self.script.placed.is_empty() && leader.statistics().deployments > 0 {

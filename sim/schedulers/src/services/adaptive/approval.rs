@@ -1,4 +1,4 @@
-//! Checks that ending a held deployment by force does not approve its version.
+//! Checks that forcibly ending a paused or unpromoted deployment does not approve its version.
 
 use super::super::scene::{Scene, is_alive};
 use super::super::truth::Truth;
@@ -18,7 +18,7 @@ pub struct Approvals {
     unapproved: BTreeMap<PathId, Unapproved>,
 }
 
-/// An upgrade whose deployment ended before its promotion.
+/// A rolling update whose deployment ended before it was promoted.
 #[derive(Debug, Default)]
 struct Unapproved {
     config: Version,
@@ -55,7 +55,7 @@ impl Approvals {
             self.with_canaries.insert(id.clone());
         } else if view.deployment.is_some() || view.definition != before.definition || has_succeeded
         {
-            // The user has promoted it, or has asked for something without canaries.
+            // The user has promoted the version, or has deployed one without canaries.
             self.unapproved.remove(id);
         }
         if has_canaries || is_paused(leader, view) {
@@ -73,7 +73,7 @@ impl Approvals {
         let Some(unapproved) = self.unapproved.get(&app.id) else {
             return Ok(());
         };
-        // These times run only while the leader has recent states of its tasks, and may kill.
+        // These timers run only while the leader has recent task states and is allowed to kill.
         let is_informed = rollout.time_left.is_some() || rollout.promotes_in.is_some();
         let serving = view.tasks.values().filter(|task| task.is_serving()).count();
         // A new leader kills nothing before it has the list of secrets.
@@ -116,30 +116,36 @@ fn is_paused(leader: &Services, view: &AppView) -> bool {
     all.any(|one| one.is_paused && view.deployment.as_ref() == Some(&one.deployment.id))
 }
 
-/// A change that brings no other version continues a paused upgrade as a paused one.
+/// Checks that a paused rolling update stays paused after a change that deploys no new version.
 fn keeps_pause(
     cx: &mut Context<'_>,
     leader: &Services,
     [before, view]: [&AppView; 2],
     rollouts: &Rollouts,
 ) -> Verdict {
-    let Some(setback) = &view.setback else {
+    let Some(failed_deployment) = &view.setback else {
         return Ok(());
     };
     let old = &before.definition;
     let new = &view.definition;
-    let is_superseded = setback.outcome == Outcome::Superseded && view.deployment.is_some();
+    let is_superseded =
+        failed_deployment.outcome == Outcome::Superseded && view.deployment.is_some();
     let is_upgrading = before
         .tasks
         .values()
         .any(|task| task.is_outdated && is_alive(task));
     let continues = new.app.instances > 0 && old.app.instances > 0 && new.app.same_tasks(&old.app);
-    if !is_superseded || !is_upgrading || !continues || !rollouts.stays_paused(&setback.deployment)
+    if !is_superseded
+        || !is_upgrading
+        || !continues
+        || !rollouts.stays_paused(&failed_deployment.deployment)
     {
         return Ok(());
     }
     cx.probe("services.pause-superseded");
-    if is_paused(leader, view) || !rollouts.replaced_tasks(&setback.deployment, &new.app.id) {
+    if is_paused(leader, view)
+        || !rollouts.replaced_tasks(&failed_deployment.deployment, &new.app.id)
+    {
         return Ok(());
     }
     Err((

@@ -1,4 +1,4 @@
-//! Follows each volume, and requires a cause for every change of its state.
+//! Tracks each volume, and requires a cause for every change of its state.
 
 use super::super::apps::{Behaviour, build_of};
 use super::super::pods;
@@ -21,7 +21,7 @@ pub const KEEP_VOLUMES: Duration = Duration::from_secs(50);
 
 const KEPT: &str = "services.volumes-are-kept";
 const RESIZES: &str = "services.resizes-reserve-first";
-/// Kept volumes give way after 30 s on the leader's clock.
+/// Kept volumes are reclaimed for a waiting app after 30 s on the leader's clock.
 const WAITED: Duration = Duration::from_millis(29_500);
 /// The disk of an agent in the scenarios.
 const DISK: Scalar = Scalar::from_units(420);
@@ -30,19 +30,20 @@ type Key = Arc<str>;
 
 #[derive(Debug, Default)]
 pub struct Data {
-    /// As the leader showed them after its last step.
+    /// The volumes that the leader showed after its last step.
     seen: BTreeMap<Key, VolumeView>,
-    /// Those on which a process has served, and the spares that were made.
+    /// The volumes that must not be lost: those that a ready process has used, and created spares.
     precious: BTreeSet<Key>,
-    /// Those that a leader has dropped with a cause.
+    /// The volumes that a leader has dropped for a valid reason.
     given_up: BTreeSet<Key>,
-    /// Since when each one belongs to no app.
+    /// Since when each volume has belonged to no app.
     left_at: BTreeMap<Key, Duration>,
-    /// Those that an earlier leader has taken from their app. A new one keeps them for an hour.
+    /// The volumes that an earlier leader detached from their app. A new leader keeps them for an
+    /// hour.
     inherited: BTreeSet<Key>,
-    /// Since when too few tasks of an app's build serve.
+    /// Since when too few tasks of an app's build have been ready.
     waiting: BTreeMap<PathId, Duration>,
-    /// What the last request wipes, replaces and attaches.
+    /// The volumes that the last request wipes, replaces and attaches.
     wiping: BTreeSet<Key>,
     replacing: BTreeSet<Key>,
     attaching: BTreeSet<Key>,
@@ -58,11 +59,15 @@ fn key_of(item: &Resource) -> Option<&Key> {
     labels.find_map(|(name, key)| (**name == *"instance").then_some(key))
 }
 
-/// Whether this is a spare that the master has offered, although its agent has never made it. The
-/// commands notice that when they fill it. Simulated users attach it unfilled, so they wipe it.
+/// Whether this is a spare volume that the master has offered, although its agent never created it.
+/// The real commands notice that when they fill it. Simulated users attach it unfilled, so they
+/// wipe it instead.
 pub fn was_never_made(cx: &Context<'_>, volume: &VolumeView) -> bool {
     let has_had_task = !volume.sizes.is_empty();
-    let agent = volume.agent.as_ref().filter(|_| !has_had_task);
+    if has_had_task {
+        return false;
+    }
+    let agent = volume.agent.as_ref();
     let reserved = agent.and_then(|agent| cx.reserved_on(&agent.hostname));
     reserved.is_some_and(|all| all.iter().all(|item| key_of(item) != Some(&volume.key)))
 }
@@ -102,7 +107,7 @@ impl Data {
         }
     }
 
-    /// The tasks on replaced volumes are killed as the user has requested.
+    /// Marks the tasks on replaced volumes as killed at the user's request.
     pub fn doom_replaced(&self, truth: &mut Truth) {
         let replaced = self.replacing.iter().filter_map(|key| self.seen.get(key));
         (truth.doomed).extend(replaced.filter_map(|view| view.task_id.clone()));
@@ -155,7 +160,8 @@ impl Data {
         self.note_use(cx, leader)
     }
 
-    /// Call this when the leader has nothing to do, and its wall clock was not set in its term.
+    /// Checks that no expired volume is still kept. Call this when the leader is idle, and its wall
+    /// clock has not jumped in its term.
     pub fn none_is_late(&self, now: Wall) -> Verdict {
         for volume in self.seen.values() {
             if volume.state == VolumeState::Kept
@@ -170,7 +176,7 @@ impl Data {
         Ok(())
     }
 
-    /// Whether a volume has expired, or is in the way of an app that has waited for its space.
+    /// Whether a volume has expired, or occupies space for which an app has waited long enough.
     fn may_go(
         &self,
         cx: &mut Context<'_>,
@@ -210,7 +216,8 @@ impl Data {
         }
     }
 
-    /// A volume becomes precious once the scheduler has stored that it was used, or was made.
+    /// Marks a volume as one that must not be lost, once the scheduler has stored that it was used
+    /// or created.
     fn note_use(&mut self, cx: &mut Context<'_>, leader: &Services) -> Verdict {
         for (key, view) in &self.seen {
             if view.state != VolumeState::Attached {
@@ -282,7 +289,7 @@ impl Data {
     }
 }
 
-/// No task with a volume makes room for a successor that cannot fit on its agent.
+/// Checks that a task with a volume is not killed for a replacement that cannot fit on its agent.
 pub fn kill(scene: &Scene<'_>, task: &Task, before: &Task) -> Verdict {
     let is_replaced = task.kill == Some(KillCause::Replaced) && task.reservation.is_some();
     let is_running = [task, before]
@@ -293,13 +300,13 @@ pub fn kill(scene: &Scene<'_>, task: &Task, before: &Task) -> Verdict {
         let build = build_of(scene.wanted);
         return Err((
             RESIZES,
-            format!("{id} is killed for build {build}, which has no room"),
+            format!("{id} is killed for build {build}, which does not fit"),
         ));
     }
     Ok(())
 }
 
-/// A reservation without a purpose, or one that is larger than its purpose needs.
+/// Describes a reservation that is unused, or larger than needed.
 pub fn difference(cx: &Context<'_>, leader: &Services) -> Option<String> {
     let volumes = listed(leader);
     for host in cx.connected_agents() {
@@ -311,7 +318,7 @@ pub fn difference(cx: &Context<'_>, leader: &Services) -> Option<String> {
                 Some(view) if view.state != VolumeState::Attached => reserved.volumes(),
                 Some(view) => match view.task_id.as_ref().and_then(|id| leader.task(id)) {
                     Some(task) => pods::resources(cx, task).unwrap_or_default(),
-                    // An instance that was scaled away keeps its place.
+                    // An instance that was removed by scaling down keeps its reservation.
                     None => continue,
                 },
             };

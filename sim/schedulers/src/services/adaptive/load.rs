@@ -1,4 +1,4 @@
-//! A load that changes, reports of it that go missing, and the checks of scaling.
+//! Simulates a changing load with missing reports, and checks autoscaling.
 
 use super::super::{Context, Verdict};
 use super::reaction::{Accepted, Reactions};
@@ -25,9 +25,9 @@ struct Report {
     sent_at: Duration,
     answered_at: Option<Duration>,
     is_accepted: bool,
-    /// The load, for a report of requests.
+    /// For a report of requests: the number of instances that the load needs.
     level: Option<u32>,
-    /// The tasks, for a report of CPUs.
+    /// For a report of CPU usage: the measured tasks.
     tasks: Vec<TaskId>,
     term: u64,
     /// The versions of the apps that had no deployment.
@@ -42,7 +42,7 @@ pub struct Load {
     level: u32,
     /// Until when requests are not counted, and until when the oldest task is not measured.
     gaps: [Duration; 2],
-    /// Those that may be fresh, by the ids of their requests.
+    /// The reports that may still be fresh, by request id.
     reports: BTreeMap<u64, Report>,
     reactions: Reactions,
     /// When the load balancer first confirmed the removal of each task.
@@ -62,12 +62,14 @@ impl Load {
         }
     }
 
-    /// Returns whether the wake was for a report.
+    /// Sends a load report if one is due. Returns whether the wake-up was for a report.
     pub fn on_wake(&mut self, cx: &mut Context<'_>, token: u64) -> bool {
         if token == TOKEN || !std::mem::replace(&mut self.is_started, true) {
             cx.wake_after(EVERY, TOKEN);
         }
-        if let Some((leader, term)) = cx.leader().zip(cx.term()).filter(|_| token == TOKEN) {
+        if token == TOKEN
+            && let Some((leader, term)) = cx.leader().zip(cx.term())
+        {
             if !cx.is_healed() {
                 self.vary(cx);
             }
@@ -155,14 +157,18 @@ impl Load {
         }
     }
 
-    /// Call this after [`Self::on_answer`], if the leader has reconciled its tasks.
+    /// Checks that autoscaling reacted to a report. Call this after [`Self::on_answer`], if the
+    /// leader has reconciled its tasks.
     pub fn check_reaction(&mut self, cx: &Context<'_>, id: u64) -> Verdict {
         let (Some(report), Some(leader)) = (self.reports.get(&id), cx.leader()) else {
             return Ok(());
         };
         // After a longer time, later reports may have had their effects.
         let is_prompt = cx.now() < report.sent_at + EVERY / 2 && cx.term() == Some(report.term);
-        let Some(level) = report.level.filter(|_| report.is_accepted && is_prompt) else {
+        if !report.is_accepted || !is_prompt {
+            return Ok(());
+        }
+        let Some(level) = report.level else {
             return Ok(());
         };
         let accepted = Accepted {
@@ -181,7 +187,8 @@ impl Load {
         Ok(())
     }
 
-    /// Call this after each step. A new version may set other instances.
+    /// Checks a change of the instance count, unless a new version has set it. Call this after each
+    /// step.
     pub fn judge(&self, cx: &mut Context<'_>, view: &AppView, before: Option<&AppView>) -> Verdict {
         let app = &view.definition.app;
         let count = view.instances;
@@ -237,10 +244,15 @@ impl Load {
         }
     }
 
-    /// The load is constant after the healing.
+    /// Describes the app if its instance count does not match the load, which is constant after all
+    /// faults are healed.
     pub fn difference(&self, view: &AppView) -> Option<String> {
         let app = &view.definition.app;
-        let rules = app.autoscale.filter(|_| app.instances > 0)?;
+        // A suspended app does not scale.
+        if app.instances == 0 {
+            return None;
+        }
+        let rules = app.autoscale?;
         let needed = self.level.clamp(rules.min, rules.max);
         let found = || format!("{} has {} instances, not {needed}", app.id, view.instances);
         (view.instances != needed).then(found)

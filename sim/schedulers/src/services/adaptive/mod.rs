@@ -1,21 +1,21 @@
-//! Users who also guard upgrades, scale by load, move tasks, and resize and take back volumes. The
-//! promises about launches and kills hold for all of that too. These are added:
+//! Simulated users who also use canaries, deadlines and autoscaling, move tasks, and resize and
+//! recover volumes. The invariants about launches and kills still apply, and these are added:
 //!
-//! | promise | checked |
+//! | invariant | checked |
 //! |---|---|
 //! | `canaries-wait` | at each launch before a promotion, and at each kill in a pause |
 //! | `forced-changes-approve-nothing` | after a held deployment: pause, canaries, launches |
-//! | `checks-end-with-containers` | after each step: an ended container is not healthy |
+//! | `checks-end-with-containers` | after each step: an exited container is not healthy |
 //! | `failed-secrets-return` | at each launch: a previous value exactly after a reverted secret |
-//! | `failed-upgrades-return` | at each failure: the app stays, with a build that served |
+//! | `failed-upgrades-return` | at each failure: the app stays, with a build that was ready |
 //! | `moves-start-first` | at each kill of a task that must move, and each launch beside it |
 //! | `scaling-follows-the-load` | at each change of the instances: bounds, and fresh, low reports |
 //! | `volumes-are-kept` | whenever a volume changes its state, is used or is destroyed |
 //! | `resizes-reserve-first` | at each kill of a task with a volume, and while its successor runs |
 //! | `nothing-is-late` | after each report of the load, and at the end of each keep time |
 //!
-//! After the healing, an upgrade with a deadline must end by itself, the instances must suit the
-//! load, and agents must have no reservation without a purpose.
+//! After all faults are healed, a rolling update with a deadline must finish without intervention,
+//! the instance count must match the load, and agents must have no unused reservation.
 
 mod approval;
 mod data;
@@ -46,7 +46,7 @@ pub(super) struct Adaptive {
     pub rollouts: rollouts::Rollouts,
     approvals: approval::Approvals,
     pub secrets: secrets::Secrets,
-    /// As the leader showed them after its last step.
+    /// The apps that the leader showed after its last step.
     seen: BTreeMap<PathId, AppView>,
 }
 
@@ -74,7 +74,7 @@ impl Adaptive {
         self.data.on_request(request);
     }
 
-    /// `request` is `None` for the answers to probes and reports.
+    /// Handles a response. `request` is `None` for the responses to probes and reports.
     pub fn on_answer(&mut self, cx: &Context<'_>, id: u64, request: Option<&Request>, is_ok: bool) {
         match request {
             Some(request) if is_ok => self.rollouts.on_accepted(request),
@@ -105,11 +105,12 @@ impl Adaptive {
         let mut has_returned = false;
         for (id, view) in &self.seen {
             let before = earlier.get(id);
-            let setback = view.setback.as_ref();
-            if let Some(new) = setback.filter(|_| before.is_none_or(|v| v.setback != view.setback))
+            let failed_deployment = view.setback.as_ref();
+            if before.is_none_or(|v| v.setback != view.setback)
+                && let Some(new) = failed_deployment
             {
                 has_returned |= matches!(new.outcome, Outcome::Reverted(_));
-                (self.rollouts).on_setback(cx, view, before, truth)?;
+                (self.rollouts).on_failed_deployment(cx, view, before, truth)?;
             }
             if let Some(before) = before {
                 acknowledged.is_uncertain |= self.secrets.on_step(cx, view, before, truth);
@@ -120,7 +121,8 @@ impl Adaptive {
         }
         acknowledged.is_uncertain |= has_returned;
         if has_returned && let Some(id) = earlier.keys().find(|id| !self.seen.contains_key(*id)) {
-            // The user's request may have removed it in the step in which the deadline passed.
+            // The user's request may have removed the app in the same step in which the deadline
+            // passed.
             self.rollouts.may_remove(id)?;
         }
         self.rollouts.on_step(leader);
@@ -147,7 +149,7 @@ impl Adaptive {
         Ok(())
     }
 
-    /// What has not settled after the healing.
+    /// Describes what has not converged after all faults were healed.
     pub fn difference(&self, cx: &Context<'_>, leader: &Services) -> Option<String> {
         (self.seen.values().find_map(|v| self.load.difference(v)))
             .or_else(|| data::difference(cx, leader))

@@ -1,4 +1,5 @@
-//! Autoscaling reacts in time: it adds instances at once, and removes them after its delays.
+//! Checks that autoscaling reacts in time: it adds instances immediately, and removes them after
+//! its delays.
 
 use super::super::Verdict;
 use super::super::timeouts::not_late;
@@ -7,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tepui_services::{AppView, PathId, Version};
 
-/// Reports with a longer gap between them may have had another one in between.
+/// If two reports are further apart than this, another report may have arrived between them.
 const GAP_MAX: Duration = Duration::from_secs(3);
 
 /// A report of requests that the leader has accepted.
@@ -20,7 +21,7 @@ pub struct Accepted {
     pub level: u32,
 }
 
-/// Reports in a row that all allow the same step down.
+/// Consecutive reports that all allow the same scale-down.
 #[derive(Debug)]
 struct Lull {
     /// The term, the app's version, its instances, and whether the reports allow it to sleep.
@@ -33,14 +34,17 @@ struct Lull {
 pub struct Reactions(BTreeMap<PathId, Lull>);
 
 impl Reactions {
-    /// `view` is an app without a deployment, after the report. The leader must have reconciled its
-    /// tasks.
+    /// Checks the reaction to a report. `view` is an app without a deployment, after the report.
+    /// The leader must have reconciled its tasks.
     pub fn on_report(&mut self, view: &AppView, report: Accepted) -> Verdict {
         let app = &view.definition.app;
         let count = view.instances;
         let level = report.level;
         let earlier = self.0.remove(&app.id);
-        let Some(rules) = app.autoscale.filter(|_| app.instances > 0) else {
+        if app.instances == 0 {
+            return Ok(());
+        }
+        let Some(rules) = app.autoscale else {
             return Ok(());
         };
         let least = match rules.requests {
@@ -54,7 +58,7 @@ impl Reactions {
         }
         let may_shrink = count > level.max(rules.min).max(1);
         let may_sleep = count == 1 && level == 0 && rules.min == 0;
-        // The use of CPUs is unknown while a task does not serve.
+        // CPU usage is unknown while a task is not ready.
         if rules.cpu.is_some() || !(may_shrink || may_sleep) {
             return Ok(());
         }

@@ -1,4 +1,4 @@
-//! What these users add to definitions, and what they request.
+//! The settings that adaptive users add to definitions, and the requests that they send.
 
 use super::super::Context;
 use super::super::apps::{Behaviour, STORE, path, pick, scale};
@@ -17,7 +17,8 @@ use tepui_services::{
 };
 use tepui_workload::VolumeSource;
 
-/// The apps of one run. With few of them, runs are short and each app is changed often.
+/// The sets of apps from which a run picks one. With few apps, runs are short and each app is
+/// changed often.
 pub const CASTS: [&[&str]; 8] = [
     &["/web"],
     &["/web"],
@@ -76,7 +77,9 @@ pub fn equip(app: &mut App, leader: &Services, rng: &mut Rng) {
     if stored.is_none() && matches!(app.id.as_str(), "/web" | "/shop/api") && rng.chance(2, 5) {
         secrets::equip(app);
     }
-    if let Some(rules) = app.autoscale.filter(|_| app.instances > 0) {
+    if app.instances > 0
+        && let Some(rules) = app.autoscale
+    {
         app.instances = rules.bounded(app.instances);
     }
     app.dependencies.fill(path(STORE));
@@ -94,11 +97,13 @@ pub fn equip(app: &mut App, leader: &Services, rng: &mut Rng) {
 pub fn describe(app: &App) -> String {
     let rollout = (app.rollout != Rollout::default()).then(|| format!(", {:?}", app.rollout));
     let autoscale = app.autoscale.map(|rules| format!(", {rules:?}"));
-    let volumes = app
-        .persistent_volumes()
+    let mut volumes = Vec::new();
+    if app.id.as_str() == STORE {
+        volumes.extend(app.persistent_volumes());
+    }
+    let sizes = volumes
         .into_iter()
-        .filter(|_| app.id.as_str() == STORE);
-    let sizes = volumes.map(|(_, one)| format!(", a volume of {} MiB", one.size_mib));
+        .map(|(_, one)| format!(", a volume of {} MiB", one.size_mib));
     let pod = app.pod.as_ref().map(|_| String::from(", a pod"));
     (pod.into_iter().chain(rollout).chain(autoscale).chain(sizes)).collect()
 }
@@ -109,7 +114,7 @@ fn any<T: Clone>(rng: &mut Rng, items: impl IntoIterator<Item = T>) -> Option<T>
 }
 
 impl Adaptive {
-    /// `None` leaves the choice to the other users.
+    /// Draws an adaptive request. Returns `None` to let the basic users choose one.
     pub fn draw(&mut self, cx: &Context<'_>, leader: &Services) -> Option<Request> {
         let rng = &mut self.rng;
         let agent_id = any(rng, cx.usable_agents().into_keys().cloned());
@@ -140,14 +145,15 @@ impl Adaptive {
         }
     }
 
-    /// After the healing: the request that ends a wait, or `Break(None)` to let a deadline pass.
+    /// After all faults are healed: returns the request that unblocks an app, or `Break(None)` to
+    /// let a deadline pass.
     pub fn settle(
         &self,
         cx: &Context<'_>,
         leader: &Services,
         is_removing: bool,
     ) -> ControlFlow<Option<Request>> {
-        // Spares never give way.
+        // Spare volumes are never reclaimed automatically.
         let is_unwanted = |one: &VolumeView| match one.state {
             VolumeState::Attached => super::data::was_never_made(cx, one),
             VolumeState::Spare => true,
@@ -177,7 +183,7 @@ impl Adaptive {
     }
 }
 
-/// Ends a deployment that is paused or has canaries by force.
+/// Draws a request that forcibly ends a deployment that is paused or has canaries.
 fn about_held_upgrade(cx: &Context<'_>, leader: &Services, rng: &mut Rng) -> Option<Request> {
     let now = cx.leader_now()?;
     let is_held = |view: &AppView| {
@@ -210,7 +216,10 @@ fn about_volumes(all: Vec<VolumeView>, rng: &mut Rng) -> Option<Request> {
         0 => Request::Wipe(volume.key),
         1 => Request::WipeRemoved(Version(volume.kept?.0)),
         _ => {
-            let replaced = any(rng, own).filter(|_| rng.chance(3, 4));
+            let replaced = match any(rng, own) {
+                Some(volume) if rng.chance(3, 4) => Some(volume),
+                _ => None,
+            };
             forced(Change::Attach {
                 volumes: BTreeSet::from([volume.key]),
                 replace: replaced.into_iter().map(|one| one.key).collect(),

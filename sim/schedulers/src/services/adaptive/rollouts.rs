@@ -1,4 +1,4 @@
-//! Checks canaries, pauses, returns and moves against what users have requested.
+//! Checks canaries, pauses, rollbacks and moves against what users have requested.
 
 use super::super::apps::{Behaviour, build_of};
 use super::super::scene::{Scene, is_alive};
@@ -22,7 +22,7 @@ const MOVE_HOLDS: Duration = Duration::from_secs(55);
 pub struct Rollouts {
     /// The deployments of the leader's last step.
     open: Vec<Arc<Deployment>>,
-    /// Those that a user has asked to promote, and those that undo another one.
+    /// The deployments that need no promotion: those that a user has promoted, and rollbacks.
     free: BTreeSet<DeploymentId>,
     paused: BTreeSet<DeploymentId>,
     /// The configurations of good builds whose deployments have succeeded.
@@ -107,12 +107,12 @@ impl Rollouts {
     }
 
     pub fn may_remove(&self, id: &PathId) -> Verdict {
-        let found = || (RETURNS, format!("a return has removed {id}"));
+        let found = || (RETURNS, format!("a rollback has removed {id}"));
         self.is_changing.then_some(()).ok_or_else(found)
     }
 
-    /// Call this when an app has a new setback, before [`Self::on_step`].
-    pub fn on_setback(
+    /// Checks a newly failed deployment of an app. Call this before [`Self::on_step`].
+    pub fn on_failed_deployment(
         &mut self,
         cx: &mut Context<'_>,
         view: &AppView,
@@ -120,31 +120,38 @@ impl Rollouts {
         truth: &Truth,
     ) -> Verdict {
         let app = &view.definition.app;
-        let setback = view.setback.as_ref().expect("it is new");
-        if !matches!(setback.outcome, Outcome::Reverted(_) | Outcome::Failed) {
+        let failed_deployment = view.setback.as_ref().expect("it is new");
+        if !matches!(
+            failed_deployment.outcome,
+            Outcome::Reverted(_) | Outcome::Failed
+        ) {
             // A change that deploys no other build keeps a promotion.
             let is_same = before.is_some_and(|old| build_of(&old.definition.app) == build_of(app));
-            if self.is_undoing || (is_same && self.free.contains(&setback.deployment)) {
-                self.free.extend(setback.successor.clone());
+            if self.is_undoing || (is_same && self.free.contains(&failed_deployment.deployment)) {
+                self.free.extend(failed_deployment.successor.clone());
             }
             return Ok(());
         }
-        self.free.extend(setback.successor.clone());
-        let failed = self.open.iter().find(|one| one.id == setback.deployment);
-        // An app that the deployment has removed returns as it was.
+        self.free.extend(failed_deployment.successor.clone());
+        let failed = self
+            .open
+            .iter()
+            .find(|one| one.id == failed_deployment.deployment);
+        // An app that the deployment removed is restored unchanged.
         let Some((failed, before)) = failed.zip(before) else {
             return Ok(());
         };
         let id = &app.id;
         let build = build_of(app);
-        let is_reverted = setback.outcome != Outcome::Failed;
+        let is_reverted = failed_deployment.outcome != Outcome::Failed;
         if is_reverted && truth.have_served(app) == 0 {
-            let found = format!("{id} returns to build {build}, which has never served");
+            let found = format!("{id} is rolled back to build {build}, which has never been ready");
             return Err((RETURNS, found));
         }
         let must =
             is_reverted || (failed.apps.len() == 1 && before.definition.app.rollout.auto_revert);
-        if let Some(good) = self.replaced(failed, id).filter(|_| must)
+        if must
+            && let Some(good) = self.replaced(failed, id)
             && build_of(&good.app) != build
         {
             let found = format!("{id} has build {build}, not {}", build_of(&good.app));
@@ -157,7 +164,8 @@ impl Rollouts {
         Ok(())
     }
 
-    /// The successor of a task that must move starts elsewhere, unless instances are missing.
+    /// Checks that the replacement of a moving task starts on another agent, unless instances are
+    /// missing.
     pub fn leave(&self, scene: &Scene<'_>, task: &Task, earlier: &Tasks) -> Verdict {
         let mut moving = scene.view.tasks.values().filter(|one| one.is_evacuating);
         let (Some(moving), None) = (moving.next(), moving.next()) else {
@@ -171,7 +179,7 @@ impl Rollouts {
             .filter(|one| is_alive(one))
             .filter(|one| earlier.contains_key(&one.id))
             .count();
-        // The successor of a task that has ended may have been ordered to this agent.
+        // The replacement of a task that has terminated may have been directed to this agent.
         let has_other_moves = self
             .moves
             .iter()
@@ -249,7 +257,10 @@ impl Rollouts {
         let serves = |one: &&Arc<Task>| is_alive(one) && scene.truth.may_serve(&one.id, scene.now);
         let left = scene.view.tasks.values().filter(serves).count();
         if left < instances {
-            let found = format!("after {} has left, {left} of {instances} serve", task.id);
+            let found = format!(
+                "after {} has left, {left} of {instances} are ready",
+                task.id
+            );
             return Err(("services.moves-start-first", found));
         }
         Ok(())

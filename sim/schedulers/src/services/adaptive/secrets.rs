@@ -1,5 +1,6 @@
-//! One secret, which users change, sometimes to a value with which no task starts. These users also
-//! play the masters' part: they keep its history, and choose the value that a process receives.
+//! Simulates one secret that users change, sometimes to a value with which no task starts. These
+//! users also act as the masters: they keep the secret's history, and choose the value that a
+//! process receives.
 
 use super::super::truth::Truth;
 use super::super::{Context, Verdict};
@@ -30,13 +31,14 @@ pub struct Secrets {
     announced: Option<u64>,
     /// The apps that users have restarted themselves.
     restarted: BTreeSet<PathId>,
-    /// The configurations that began with a restart for the current version, if that is bad.
+    /// The configurations that were created by a restart for the current version, if that version
+    /// is bad.
     restarts: BTreeSet<(PathId, Version)>,
-    /// The configurations to which such a restart claims to have returned.
+    /// The configurations to which the scheduler claims to have rolled back such a restart.
     recovered: BTreeSet<(PathId, Version)>,
-    /// The apps of which any restart was reverted.
+    /// The apps for which any restart was rolled back.
     reverted: BTreeSet<PathId>,
-    /// An app that has just recovered, and should have to launch a task.
+    /// An app that has just recovered, and whose task should be killed to force a new launch.
     to_harm: Option<PathId>,
 }
 
@@ -145,7 +147,8 @@ impl Secrets {
         }
     }
 
-    /// Returns whether the scheduler may have changed the app by itself.
+    /// Checks the app after a step. Returns whether the scheduler may have changed it
+    /// automatically.
     pub fn on_step(
         &mut self,
         cx: &mut Context<'_>,
@@ -162,14 +165,19 @@ impl Secrets {
         let left = (id.clone(), old.last_config_change_at);
         let config = (id.clone(), new.last_config_change_at);
         truth.restarted.insert(id.clone());
-        if let Some(setback) = &view.setback
+        if let Some(failed_deployment) = &view.setback
             && view.setback != before.setback
         {
             truth.undone.insert(left.clone());
-            if matches!(setback.outcome, Outcome::Reverted(_) | Outcome::Failed) {
+            if matches!(
+                failed_deployment.outcome,
+                Outcome::Reverted(_) | Outcome::Failed
+            ) {
                 self.reverted.insert(id.clone());
             }
-            if matches!(setback.outcome, Outcome::Reverted(_)) && self.restarts.contains(&left) {
+            if matches!(failed_deployment.outcome, Outcome::Reverted(_))
+                && self.restarts.contains(&left)
+            {
                 cx.probe("services.secret-reverted");
                 self.recovered.insert(config.clone());
                 self.to_harm = Some(id.clone());

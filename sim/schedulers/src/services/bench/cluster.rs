@@ -1,4 +1,4 @@
-//! The hosts of a bench, and the processes on them.
+//! The hosts of a test bench, and the processes on them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,9 +8,9 @@ use tepui_core::model::{Offer, TaskInfo, TaskState, Unavailability};
 use tepui_core::resources::{Attributes, Resources, Role};
 use tepui_services::{CheckId, ProbeOutcome, Response};
 
-/// Longer than any experiment.
+/// A duration that is longer than any experiment.
 pub const NEVER: Duration = Duration::from_secs(1_000 * 86_400);
-/// The answer to a readiness check when a process is ready. Until then it is 200.
+/// The HTTP status of a readiness check once the process is ready. Until then it is 200.
 pub const READY: u16 = 204;
 
 const RESOURCES: &str = "cpus:32;mem:8192;disk:1000;ports:[10000-10100,31000-31099]";
@@ -23,7 +23,7 @@ pub struct Program {
     pub ready_after: Duration,
     pub exits_after: Duration,
     pub exit: TaskState,
-    /// Counts from the signal.
+    /// The time from the signal until the process exits.
     pub stops_after: Duration,
 }
 
@@ -78,18 +78,18 @@ pub fn response(status: u16) -> ProbeOutcome {
 
 pub struct Process {
     pub info: Arc<TaskInfo>,
-    /// Those of a pod's executor, which all its containers have here.
+    /// The resources of a pod's executor. The bench records them on each of the pod's containers.
     pub shared: Resources,
     pub program: Program,
     pub state: TaskState,
     pub launched_at: Duration,
     pub signalled_at: Option<Duration>,
-    /// Answers in place of the program's. `None` loses the probe.
+    /// Check results that override the program's own. `None` drops the probe.
     pub answers: BTreeMap<CheckId, Option<ProbeOutcome>>,
 }
 
 impl Process {
-    /// Its next state, and the time of that.
+    /// The time of the process's next state change, and the new state.
     pub fn next(&self) -> (Duration, TaskState) {
         let own = match self.state {
             TaskState::Running => (
@@ -113,9 +113,9 @@ pub struct Host {
     pub agent_id: AgentId,
     pub name: String,
     pub rack: &'static str,
-    /// With its reservations and volumes.
+    /// The host's total resources, including reservations and volumes.
     pub total: Resources,
-    /// What the master reports for its tasks while it is away.
+    /// The state that the master reports for the host's tasks while the host is away.
     pub away: Option<TaskState>,
     /// A deactivated agent sends no offers.
     pub is_active: bool,
@@ -126,7 +126,7 @@ pub struct Cluster {
     pub framework_id: FrameworkId,
     pub hosts: Vec<Host>,
     pub processes: BTreeMap<TaskId, Process>,
-    /// The states of the agent ids that no host has any more.
+    /// The task state that is reported for each agent id that no longer belongs to a host.
     pub retired: BTreeMap<AgentId, TaskState>,
     /// Whether `ACCEPT` calls are lost on their way.
     pub loses_accepts: bool,
@@ -153,7 +153,7 @@ impl Cluster {
         cluster
     }
 
-    /// Returns the index of the host.
+    /// Adds a host, and returns its index.
     pub fn add_host(&mut self, rack: &'static str) -> usize {
         let index = self.hosts.len();
         self.hosts.push(Host {
@@ -214,7 +214,7 @@ impl Cluster {
         each.map(|amount| amount.milli() / 1000).sum()
     }
 
-    /// What no process uses. The error tells that processes use more than the host has.
+    /// The host's resources that no process uses. Fails if processes use more than the host has.
     pub(super) fn free(&self, index: usize) -> Result<Resources, String> {
         let host = &self.hosts[index];
         let mut free = host.total.clone();
@@ -236,7 +236,8 @@ impl Cluster {
         Ok(free)
     }
 
-    /// The offers for the first role that is owed any. Each id is the host's index and the role.
+    /// The offers for the first role that can receive any. Each offer id consists of the host's
+    /// index and the role.
     pub(super) fn offers(&mut self, now: Duration) -> Vec<Arc<Offer>> {
         self.filters.retain(|_, (_, until)| now < *until);
         let mut offers = Vec::new();

@@ -1,4 +1,4 @@
-//! What experiments read from a bench, and how they state when something must happen.
+//! Helpers with which experiments inspect a bench, and assert when something must happen.
 
 use super::super::apps::build_of;
 use super::super::scene::is_alive;
@@ -9,10 +9,10 @@ use std::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_services::{App, AppView, DeletionCause, Event, Outcome, Phase, Task};
 
-/// For the moments that pass after requests and failovers.
+/// The tolerance for the short delays after requests and failovers.
 const SLACK: Duration = Duration::from_millis(120);
 
-/// `rule` states what should be true.
+/// Fails with `rule` as the message unless `holds` is true.
 pub fn require(holds: bool, rule: &str) -> Checked {
     match holds {
         true => Ok(()),
@@ -21,7 +21,7 @@ pub fn require(holds: bool, rule: &str) -> Checked {
 }
 
 impl Bench {
-    /// The condition first holds between two times since the start.
+    /// Asserts that the condition first holds between two times, counted from the start.
     pub fn between(
         &mut self,
         [earliest, latest]: [Duration; 2],
@@ -40,12 +40,12 @@ impl Bench {
         }
     }
 
-    /// The condition first holds at this time since the start.
+    /// Asserts that the condition first holds at this time, counted from the start.
     pub fn at(&mut self, time: Duration, rule: &str, holds: impl Fn(&Bench) -> bool) -> Checked {
         self.between([time, time], rule, holds)
     }
 
-    /// Like [`Self::at`], and the leader may change before that time.
+    /// Like [`Self::at`], but may also fail over to a new leader before that time.
     pub fn at_despite_failover(
         &mut self,
         time: Duration,
@@ -64,7 +64,7 @@ impl Bench {
         self.at(time, rule, holds)
     }
 
-    /// The condition first holds after this wait.
+    /// Asserts that the condition first holds after this wait.
     pub fn after(&mut self, wait: Duration, rule: &str, holds: impl Fn(&Bench) -> bool) -> Checked {
         self.at(self.now + wait, rule, holds)
     }
@@ -82,7 +82,7 @@ impl Bench {
         self.within(Duration::ZERO, rule, holds)
     }
 
-    /// The condition holds from now on, for this long.
+    /// Asserts that the condition holds from now on, for the given duration.
     pub fn stays(
         &mut self,
         length: Duration,
@@ -123,9 +123,12 @@ impl Bench {
             .map(|view| view.phase)
     }
 
-    /// Whether the app's last setback is a failure, with or without a return.
+    /// Whether the app's last unsuccessful deployment failed, with or without a rollback.
     pub fn has_failed(&self, app: &App) -> bool {
-        let outcome = self.view(app).setback.map(|setback| setback.outcome);
+        let outcome = self
+            .view(app)
+            .setback
+            .map(|failed_deployment| failed_deployment.outcome);
         matches!(outcome, Some(Outcome::Failed | Outcome::Reverted(_)))
     }
 
@@ -152,7 +155,7 @@ impl Bench {
         tasks
     }
 
-    /// A drawn one of [`Self::instances`].
+    /// A random one of [`Self::instances`].
     pub fn any_task(&mut self, app: &App) -> Checked<Arc<Task>> {
         let tasks = self.instances(app);
         require(!tasks.is_empty(), "the app has a task")?;

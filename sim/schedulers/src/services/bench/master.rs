@@ -1,4 +1,4 @@
-//! What the master and the agents of a bench do with calls, and what they report.
+//! How the master and the agents of a bench handle calls, and what they report.
 
 use super::cluster::Process;
 use super::{Bench, Checked, Input, Launch, MOMENT, Program, READY, Signal, require, response};
@@ -64,7 +64,7 @@ impl Bench {
         }
     }
 
-    /// Sends a status. A final one ends the process.
+    /// Sends a status update. A terminal state also removes the process.
     pub fn report(&mut self, status: TaskStatus) -> Checked {
         if status.state.is_over() {
             self.cluster.processes.remove(&status.task_id);
@@ -99,7 +99,7 @@ impl Bench {
         }
     }
 
-    /// Returns whether a process has changed its state.
+    /// Applies the state changes of processes that are due. Returns whether there were any.
     pub(super) fn advance_processes(&mut self) -> bool {
         let cluster = &self.cluster;
         let is_due = |process: &&Process| {
@@ -114,7 +114,7 @@ impl Bench {
         true
     }
 
-    /// Returns whether there were any.
+    /// Sends the available offers. Returns whether there were any.
     pub(super) fn send_offers(&mut self) -> bool {
         let offers = self.cluster.offers(self.now);
         if offers.is_empty() || !self.is_connected {
@@ -346,14 +346,14 @@ impl Bench {
         self.wait(MOMENT)
     }
 
-    /// The agent leaves, and the master reports its tasks in this state.
+    /// Disconnects an agent. The master reports its tasks in the given state.
     pub fn lose_host(&mut self, host: usize, state: TaskState) -> Checked {
         self.note(&format!("host-{host} is lost: {state}"));
         self.cluster.hosts[host].away = Some(state);
         self.report_host(host)
     }
 
-    /// An unreachable agent returns with its processes.
+    /// Reconnects an unreachable agent, with its processes.
     pub fn return_host(&mut self, host: usize) -> Checked {
         self.note(&format!("host-{host} returns"));
         self.cluster.hosts[host].away = None;
@@ -361,7 +361,7 @@ impl Bench {
         self.report_host(host)
     }
 
-    /// A lost host returns under a new agent id, with its volumes and without processes.
+    /// Brings a lost host back under a new agent id, with its volumes and without processes.
     pub fn reboot_host(&mut self, index: usize) -> Checked {
         let host = &mut self.cluster.hosts[index];
         let new = AgentId::new(&format!("{}-again", host.agent_id)).expect("it is an id");
@@ -396,7 +396,7 @@ impl Bench {
         Ok(is_accepted)
     }
 
-    /// The masters return to a backup.
+    /// Restores the masters from a backup.
     pub fn rescue(&mut self, backup: &Entries) -> Checked {
         self.note("the masters are rescued");
         self.subscriber = None;
@@ -406,7 +406,7 @@ impl Bench {
         self.fail_over()
     }
 
-    /// Ends all faults, so that every process ends when it is signalled.
+    /// Heals all faults, so that every process exits when it is signalled.
     pub fn heal(&mut self) -> Checked {
         self.cluster.loses_accepts = false;
         self.cluster.activate_all();

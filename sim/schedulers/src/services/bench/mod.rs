@@ -1,8 +1,8 @@
-//! One scheduler with a master and agents that have no delays. So [experiments](super::experiments)
-//! can require exact times, and can let days pass.
+//! A test bench: one scheduler, with a master and agents that have no delays. This lets
+//! [experiments](super::experiments) assert exact times, and skip days.
 //!
-//! Whatever an experiment does, the bench checks the scheduler's invariants, its successor, its
-//! events and its explanations, and that a refused request changes nothing.
+//! In every experiment, the bench checks the scheduler's invariants, its restored state, its events
+//! and its explanations, and that a rejected request changes nothing.
 
 mod cluster;
 mod expect;
@@ -31,7 +31,7 @@ use tepui_core::time::{Now, Time, Wall};
 use tepui_services::{Answer, Config, Event, Output, PathId, Probe, Request, Services, Task};
 use tepui_workload::SecretVersions;
 
-/// The error describes the broken rule.
+/// The result of a check. The error describes the violated rule.
 pub(super) type Checked<T = ()> = Result<T, String>;
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
@@ -40,9 +40,9 @@ pub(super) const HOUR: Duration = Duration::from_secs(3_600);
 pub(super) const DAY: Duration = Duration::from_secs(86_400);
 
 const START: Wall = Wall(1_767_225_600_000);
-/// More steps at one instant are a busy loop.
+/// The maximum number of steps at one instant. More would indicate a busy loop.
 const STEPS_MAX: usize = 2_000;
-/// Covers the gap between two requests for offers.
+/// A short time that covers the gap between two requests for offers.
 const MOMENT: Duration = Duration::from_millis(12);
 
 enum Input {
@@ -94,7 +94,8 @@ pub(super) struct Bench {
     is_connected: bool,
     is_reconciled: bool,
     inbox: VecDeque<Input>,
-    /// `None` once the scheduler has returned to a backup.
+    /// A subscriber to the scheduler's events, or `None` once the scheduler was restored from a
+    /// backup.
     subscriber: Option<Subscriber>,
     /// Whether the scheduler has done more than probing since the last [`Bench::audit`].
     has_news: bool,
@@ -118,7 +119,8 @@ fn framework(role: &Role) -> FrameworkInfo {
 }
 
 impl Bench {
-    /// Four hosts are in the racks `a`, `a`, `b` and `b`. Call [`Self::fail_over`] first.
+    /// Creates a bench with four hosts, in the racks `a`, `a`, `b` and `b`. Call
+    /// [`Self::fail_over`] first.
     pub fn new(mut rng: Rng) -> Bench {
         let role = Role::new("services").expect("it is a role");
         let mut seconds = |low, high: u64| Duration::from_secs(low + rng.below(high - low + 1));
@@ -162,7 +164,7 @@ impl Bench {
         }
     }
 
-    /// The monotonic clock of each leader has another origin.
+    /// The origin of the leader's monotonic clock, which differs for each leader.
     fn origin(&self) -> Time {
         Time::ZERO + HOUR * (self.term % 3) as u32
     }
@@ -213,7 +215,7 @@ impl Bench {
         self.reconcile()
     }
 
-    /// Returns whether the leader has changed.
+    /// Fails over at random. Returns whether the leader has changed.
     pub fn maybe_fail_over(&mut self) -> Checked<bool> {
         let changes = self.rng.chance(1, 2);
         if changes {
@@ -313,7 +315,7 @@ impl Bench {
         Ok(answer)
     }
 
-    /// Makes all steps that are due at this instant.
+    /// Runs all steps that are due at this instant.
     fn settle(&mut self) -> Checked {
         for _ in 0..STEPS_MAX {
             if let Some(input) = self.inbox.pop_front() {
@@ -334,7 +336,7 @@ impl Bench {
         Err("the scheduler does not come to rest".into())
     }
 
-    /// The checks for an instant at which nothing is due.
+    /// Runs the checks that apply when the scheduler is idle.
     fn audit(&mut self) -> Checked {
         if !std::mem::take(&mut self.has_news) && !self.rng.chance(1, 16) {
             return Ok(());
@@ -356,7 +358,7 @@ impl Bench {
         }
     }
 
-    /// Lets time pass until `end`, or until `is_reached`. Returns whether that has happened.
+    /// Advances time until `end`, or until `is_reached` is true. Returns whether it was reached.
     pub fn run_until(
         &mut self,
         end: Duration,
@@ -375,7 +377,7 @@ impl Bench {
                 .cluster
                 .next_change(self.now)
                 .min(deadline.unwrap_or(end));
-            // Long waits are pauses of the whole cluster, so that they take few steps.
+            // Treat a long wait as a pause of the whole cluster, so that it takes few steps.
             let left = end - self.now;
             let pause = if left > 5 * MINUTE {
                 left / 2
@@ -390,7 +392,7 @@ impl Bench {
         self.run_until(self.now + duration, |_| false).map(drop)
     }
 
-    /// Waits for a drawn part of `most`.
+    /// Waits for a random time of up to `most`.
     pub fn wait_up_to(&mut self, most: Duration) -> Checked {
         let millis = self.rng.below(most.as_millis() as u64 + 1);
         self.wait(Duration::from_millis(millis))

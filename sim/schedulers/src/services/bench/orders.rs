@@ -1,4 +1,4 @@
-//! Drawn values, definitions, and the requests that experiments send.
+//! Random values, definitions and requests for experiments.
 
 use super::super::apps::{path, pick};
 use super::super::requests::forced;
@@ -60,7 +60,7 @@ impl Bench {
         app
     }
 
-    /// What the later tasks of the app's build do.
+    /// The behaviour of future tasks of the app's build.
     pub fn program(&mut self, app: &App) -> &mut Program {
         &mut self.programs[app.env["BUILD"]
             .parse::<usize>()
@@ -77,7 +77,7 @@ impl Bench {
         self.rebuilt(&app, Program::GOOD)
     }
 
-    /// Its health check has an interval of 2 s and a long grace period.
+    /// An app whose health check has an interval of 2 s and a long grace period.
     pub fn checked_app(&mut self, id: &str, instances: u32) -> App {
         let mut app = self.app(id, instances);
         app.health_checks = vec![HealthCheck {
@@ -126,7 +126,7 @@ impl Bench {
         self.ask(request)?.err().ok_or_else(|| rule.into())
     }
 
-    /// Makes a change by force.
+    /// Applies a change with `force`.
     pub fn change(&mut self, change: Change) -> Checked<Changed> {
         match self.order(forced(change))? {
             Reply::Changed(changed) => Ok(changed),
@@ -144,7 +144,7 @@ impl Bench {
         self.finish(app)
     }
 
-    /// Waits until the app has no deployment, and only serving tasks of this build.
+    /// Waits until the app has no deployment, and only ready tasks of this build.
     pub fn finish(&mut self, app: &App) -> Checked {
         self.within(3 * MINUTE, "the deployment ends", |bench| {
             !bench.is_deploying(app)

@@ -1,4 +1,4 @@
-//! Canaries, pauses, and the changes that users force during them.
+//! Experiments on canaries, pauses, and the changes that users force during them.
 
 use super::super::bench::{Bench, Checked, MINUTE, Program, SECOND, put, require, response};
 use super::Experiment;
@@ -26,7 +26,8 @@ pub(super) const ALL: &[Experiment] = &[
 
 const PROMOTE: Control = Control::Promote { force: false };
 
-/// Three old tasks and one new one serve, and the upgrade is paused or waits for its promotion.
+/// Sets up a rolling update that is paused or waits for promotion, with three old tasks and one new
+/// task ready.
 pub(super) fn hold(bench: &mut Bench, old: &App, phase: Phase) -> Checked<App> {
     let mut new = bench.rebuilt(old, Program::starts_after(SECOND));
     new.upgrade = strategy(100, 40);
@@ -38,7 +39,7 @@ pub(super) fn hold(bench: &mut Bench, old: &App, phase: Phase) -> Checked<App> {
     bench.wait(6 * SECOND)?;
     require(
         (bench.serving(old), bench.serving(&new)) == (3, 1),
-        "the upgrade is held",
+        "the rolling update is held",
     )?;
     Ok(new)
 }
@@ -57,7 +58,7 @@ fn canaries_wait_for_their_promotion(bench: &mut Bench) -> Checked {
     let staying = if has_room { 3 } else { 3 - canaries };
     bench.put(&new)?;
     let waits = |b: &Bench| b.phase(&new) == Some(Phase::AwaitingPromotion);
-    bench.within(deadline, "the canaries serve", waits)?;
+    bench.within(deadline, "the canaries are ready", waits)?;
     bench.maybe_fail_over()?;
     bench.stays(
         2 * deadline,
@@ -93,11 +94,11 @@ fn promotions_need_canaries_that_serve(bench: &mut Bench) -> Checked {
     bench.put(&new)?;
     bench.maybe_fail_over()?;
     let promotion = Request::Control(bench.deployment(&new)?, PROMOTE);
-    bench.refuse(promotion.clone(), "a promotion needs canaries that serve")?;
+    bench.refuse(promotion.clone(), "a promotion requires ready canaries")?;
     bench.control(&new, Control::Promote { force: true })?;
     require(
         bench.launched(&new) == 3,
-        "a forced promotion continues the upgrade",
+        "a forced promotion continues the rolling update",
     )?;
     bench.refuse(promotion, "a promotion needs canaries")?;
     if bench.toss() {
@@ -106,17 +107,19 @@ fn promotions_need_canaries_that_serve(bench: &mut Bench) -> Checked {
     bench.finish(&new)
 }
 
-/// Makes a task fail its checks until it stops serving, and then lets it recover.
+/// Makes a task fail its checks until it is no longer ready, and then lets it recover.
 fn lapse(bench: &mut Bench, app: &App) -> Checked {
     let id = bench.any_task(app)?.id.clone();
     bench
         .process(&id)
         .answers
         .insert(CheckId::Health(0), Some(response(500)));
-    bench.within(MINUTE, "the canary stops serving", |b| b.serving(app) == 0)?;
+    bench.within(MINUTE, "the canary stops being ready", |b| {
+        b.serving(app) == 0
+    })?;
     if !bench.has_failed(app) {
         bench.process(&id).answers.clear();
-        bench.within(MINUTE, "the canary serves again", |b| b.serving(app) == 1)?;
+        bench.within(MINUTE, "the canary is ready again", |b| b.serving(app) == 1)?;
     }
     Ok(())
 }
@@ -126,10 +129,10 @@ fn canaries_are_promoted_after_their_time(bench: &mut Bench) -> Checked {
     let mut new = bench.rebuilt(&old, Program::starts_after(SECOND));
     let wait = bench.seconds(8, 30);
     (new.rollout.canaries, new.rollout.auto_promote) = (1, Some(wait));
-    // No probe may make the leader look at the app at the right time by chance.
+    // Vary the interval, so that no probe happens to wake the leader at exactly the expected time.
     new.health_checks[0].interval = bench.pick(&[2 * SECOND, 3 * SECOND]);
     bench.put(&new)?;
-    bench.after(SECOND, "the canary serves", |b| b.serving(&new) == 1)?;
+    bench.after(SECOND, "the canary is ready", |b| b.serving(&new) == 1)?;
     let mut since = bench.now;
     bench.wait_up_to(3 * SECOND)?;
     let interruption = bench.number(0, 3);
@@ -168,7 +171,7 @@ fn unsteady_canaries_fail(bench: &mut Bench) -> Checked {
     }
     require(
         bench.has_failed(&new),
-        "canaries that stop serving three times fail",
+        "canaries fail after they lose readiness three times",
     )?;
     bench.finish(&old)
 }
@@ -210,7 +213,7 @@ fn forced_changes_approve_nothing(bench: &mut Bench) -> Checked {
         bench.wait(12 * SECOND)?;
         require(
             bench.phase(&new) == Some(phase),
-            "the upgrade is still held",
+            "the rolling update is still held",
         )?;
         require(
             bench.alive(&new) <= 1,
@@ -240,7 +243,7 @@ fn cancelled_upgrades_stay_unapproved(bench: &mut Bench) -> Checked {
     );
     require(
         counts == (3, 1, 3),
-        "missing tasks start in the version that served",
+        "missing tasks start in the version that was ready",
     )?;
     require(
         bench.why(&new).contains("not approved"),
@@ -276,7 +279,7 @@ fn cancelled_upgrades_stay_unapproved(bench: &mut Bench) -> Checked {
     let mut next = bench.rebuilt(&new, Program::SICK);
     next.rollout.canaries = 0;
     bench.put(&next)?;
-    bench.within(MINUTE, "an approved version is a target of returns", |b| {
+    bench.within(MINUTE, "an approved version is a rollback target", |b| {
         b.is_defined(&new)
     })
 }
@@ -407,7 +410,7 @@ fn the_approved_version_outlasts_many_changes(bench: &mut Bench) -> Checked {
     bench.wait(10 * SECOND)?;
     require(
         (bench.serving(&old), bench.launched(&new)) == (3, 1),
-        "the upgrade is still held",
+        "the rolling update is still held",
     )
 }
 

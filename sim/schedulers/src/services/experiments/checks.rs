@@ -1,4 +1,4 @@
-//! Health checks and readiness checks.
+//! Experiments on health checks and readiness checks.
 
 use super::super::bench::{Bench, Checked, Program, READY, SECOND, require, response};
 use super::Experiment;

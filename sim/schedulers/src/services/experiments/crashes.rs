@@ -1,4 +1,4 @@
-//! Tasks that end, do not start, or are unreachable.
+//! Experiments on tasks that exit, do not start, or are unreachable.
 
 use super::super::bench::{Bench, Checked, MINUTE, NEVER, Program, SECOND, require};
 use super::Experiment;
@@ -23,7 +23,7 @@ pub(super) const ALL: &[Experiment] = &[
     a_user_can_give_up_a_task_that_is_being_replaced,
 ];
 
-/// Ends all tasks at once, and requires that they are launched again after `delay`.
+/// Crashes all tasks at once, and asserts that they are launched again after `delay`.
 fn crash_all(bench: &mut Bench, app: &App, delay: Duration) -> Checked {
     bench.wait(SECOND / 4)?;
     let state = bench.pick(&[TaskState::Failed, TaskState::Finished]);
@@ -62,7 +62,7 @@ fn delays_grow_and_end(bench: &mut Bench) -> Checked {
         delay = (delay * percent / 100).min(max);
     }
     match bench.number(0, 3) {
-        // The app runs for long enough to start with the first delay again.
+        // Let the app run long enough for the backoff to reset to its initial delay.
         0 => bench.wait(max + SECOND)?,
         1 => {
             app.labels.insert("note".into(), "changed".into());
@@ -112,7 +112,7 @@ fn some_ends_are_no_failures(bench: &mut Bench) -> Checked {
     })?;
     require(
         bench.view(&app).last_failure.is_none(),
-        "such an end is no failure",
+        "such an exit is not a failure",
     )
 }
 
@@ -307,7 +307,7 @@ fn tasks_that_return_keep_their_start(bench: &mut Bench) -> Checked {
     let is_back = bench.shows(&task.id, |now| {
         now.is_serving() && now.started_at == task.started_at
     });
-    require(is_back, "a task that returns serves as before")
+    require(is_back, "a task that returns is ready as before")
 }
 
 fn a_user_can_give_up_a_task_that_is_being_replaced(bench: &mut Bench) -> Checked {
@@ -318,9 +318,11 @@ fn a_user_can_give_up_a_task_that_is_being_replaced(bench: &mut Bench) -> Checke
     bench.lose_host(bench.host_of(&task), TaskState::Unreachable)?;
     let new = bench.rebuilt(&app, Program::GOOD);
     bench.put(&new)?;
-    bench.stays(MINUTE, "an upgrade waits for the unreachable task", |b| {
-        b.launched(&new) == 0
-    })?;
+    bench.stays(
+        MINUTE,
+        "a rolling update waits for the unreachable task",
+        |b| b.launched(&new) == 0,
+    )?;
     bench.kill(&task.id)?;
     bench.finish(&new)
 }

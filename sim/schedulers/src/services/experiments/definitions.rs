@@ -1,4 +1,4 @@
-//! Versions, groups and service ports.
+//! Experiments on versions, groups and service ports.
 
 use super::super::apps::path;
 use super::super::bench::{Bench, Checked, Program, SECOND, put, require, unforced};

@@ -1,4 +1,4 @@
-//! Apps with one task on every agent.
+//! Experiments on apps with one task on every agent.
 
 use super::super::bench::{Bench, Checked, MINUTE, Program, SECOND, require};
 use super::Experiment;

@@ -1,4 +1,4 @@
-//! The volumes that belong to no app.
+//! Experiments on volumes that belong to no app.
 
 use super::super::bench::{Bench, Checked, DAY, HOUR, MINUTE, SECOND, put, require};
 use super::Experiment;
@@ -111,7 +111,7 @@ fn kept_volumes_can_be_taken_back(bench: &mut Bench) -> Checked {
     bench.within(10 * SECOND, "the app runs on its volume", |b| {
         used(b, &app) == [Arc::clone(&key)]
     })?;
-    bench.stays(3 * DAY, "a volume that was taken back stays", |b| {
+    bench.stays(3 * DAY, "a recovered volume stays", |b| {
         b.serving(&app) == 1
     })
 }
@@ -146,7 +146,7 @@ fn only_the_oldest_kept_volumes_give_way(bench: &mut Bench) -> Checked {
         keys.push(leave_volume(bench, &app)?.0);
     }
     bench.maybe_fail_over()?;
-    // The small volume is the oldest, but its space does not matter.
+    // The small volume is the oldest, but reclaiming it would not help.
     let (size, count) = bench.pick(&[(200, 1), (600, 2), (2_000, 0)]);
     let mut app = greedy(bench, size);
     if count == 0 {

@@ -1,4 +1,4 @@
-//! Which tasks are killed, and when they receive their signal.
+//! Experiments on which tasks are killed, and when they receive their signal.
 
 use super::super::bench::{Bench, Checked, NEVER, Program, SECOND, require, response};
 use super::Experiment;
@@ -22,7 +22,7 @@ pub(super) const ALL: &[Experiment] = &[
     scaling_by_a_kill_waits_for_no_dependency,
 ];
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn confirm(bench: &mut Bench, name: &str, removed: &[TaskId]) -> Checked {
     let removed = removed.to_vec();
@@ -92,7 +92,7 @@ fn broken_load_balancers_stop_no_kill(bench: &mut Bench) -> Checked {
     let drain = bench.config.drain;
     if bench.toss() {
         let rule = "a silent load balancer is removed after 30 s";
-        bench.at(registered_at + PATIENCE, rule, |b| {
+        bench.at(registered_at + CONFIRMATION_TIMEOUT, rule, |b| {
             b.services.balancers().is_empty()
         })?;
         return bench.after(drain, "the kill then continues", |b| b.signalled(&id) > 0);
@@ -100,7 +100,9 @@ fn broken_load_balancers_stop_no_kill(bench: &mut Bench) -> Checked {
     bench.wait(10 * SECOND)?;
     confirm(bench, "edge", &[])?;
     let rule = "a kill waits 30 s for a confirmation";
-    bench.at(killed_at + PATIENCE + drain, rule, |b| b.signalled(&id) > 0)
+    bench.at(killed_at + CONFIRMATION_TIMEOUT + drain, rule, |b| {
+        b.signalled(&id) > 0
+    })
 }
 
 fn some_kills_wait_for_no_load_balancer(bench: &mut Bench) -> Checked {
@@ -181,7 +183,7 @@ fn the_least_useful_tasks_are_killed_first(bench: &mut Bench) -> Checked {
         order.insert(0, sick);
     }
     if bench.toss() {
-        // A cancelled upgrade leaves the four tasks outdated, beside a current one.
+        // A cancelled rolling update leaves the four tasks outdated, next to one current task.
         app = bench.rebuilt(&app, Program::STUCK);
         bench.put(&app)?;
         bench.cancel(&app)?;

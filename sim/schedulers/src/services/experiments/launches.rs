@@ -1,4 +1,4 @@
-//! What tasks receive at their launch, and how the containers of a pod end.
+//! Experiments on what tasks receive at launch, and how the containers of a pod exit.
 
 use super::super::bench::{Bench, Checked, SECOND, put, require};
 use super::super::pods;
@@ -104,11 +104,11 @@ fn tasks_get_their_definition(bench: &mut Bench) -> Checked {
     let keys: Vec<&str> = info.labels.iter().map(|label| &*label.key).collect();
     require(
         keys == ["team"],
-        "a task has its labels, but cannot ask for a previous secret",
+        "a task has its labels, but cannot request a previous secret",
     )
 }
 
-/// What the check of permissions is shown of the app's tasks.
+/// The outlines of the app's tasks that the permission check receives.
 fn outlines(bench: &Bench, app: &App) -> Checked<Vec<TaskSpec>> {
     let affected = bench.services.affected(&put(&[app]), false, bench.clock());
     let mut all = Vec::new();
@@ -275,7 +275,7 @@ fn pods_serve_with_all_containers(bench: &mut Bench) -> Checked {
     bench.process(&main).program.starts_after = 5 * SECOND;
     bench.wait(2 * SECOND)?;
     report_health(bench, &side, true)?;
-    let rule = "an instance serves when all containers run";
+    let rule = "an instance is ready when all containers run";
     bench.at_despite_failover(5 * SECOND, rule, |b| b.serving(&app) == 1)?;
     bench.report(bench.status(&main, TaskState::Starting))?;
     require(bench.serving(&app) == 1, "an old status changes nothing")?;

@@ -1,28 +1,28 @@
-//! Experiments on a [bench](super::bench). Each brings about a situation that random users seldom
-//! reach, and requires what the guides state for it: what happens, when, and no sooner. Settings,
-//! numbers, times and failovers are drawn. A broken rule breaks the promise of its module:
+//! Experiments on a [bench](super::bench). Each sets up a situation that random users seldom reach,
+//! and asserts the documented behaviour: what happens, and exactly when. Settings, numbers, times
+//! and failovers are random. A failed assertion violates the invariant of its module:
 //!
-//! | promise | rules |
+//! | invariant | rules |
 //! |---|---|
 //! | `checks-follow-the-guide` | health checks, readiness checks, and their probes |
 //! | `crashes-follow-the-guide` | backoff, launch timeout, unreachable tasks |
 //! | `kills-follow-the-guide` | load balancers, draining, and the choice of tasks |
 //! | `upgrades-follow-the-guide` | upgrade strategy, minimum uptime, dependencies, force |
-//! | `rollouts-follow-the-guide` | deadlines, returns, and the history of versions |
+//! | `rollouts-follow-the-guide` | deadlines, rollbacks, and the history of versions |
 //! | `approvals-follow-the-guide` | canaries, pauses, and changes during them |
 //! | `scaling-follows-the-guide` | autoscaling and sleep |
 //! | `placement-follows-the-guide` | moves, maintenance, constraints, roles |
-//! | `every-agent-follows-the-guide` | apps on every agent, and their upgrades |
+//! | `every-agent-follows-the-guide` | apps on every agent, and their rolling updates |
 //! | `secrets-follow-the-guide` | missing, changed and failed secrets |
 //! | `launches-follow-the-guide` | what tasks receive, and the containers of pods |
 //! | `volumes-follow-the-guide` | the order of use, resizes, wipes and spares |
-//! | `keeping-follows-the-guide` | keep times, take-backs and reclaimed disk space |
+//! | `keeping-follows-the-guide` | keep times, recovered volumes and reclaimed disk space |
 //! | `recovery-follows-the-guide` | lost hosts, clones and rescued masters |
 //! | `definitions-follow-the-guide` | versions, groups, service ports and hints |
 //! | `refusals-follow-the-guide` | invalid definitions, missing targets, limits and guards |
 //!
-//! After each experiment, no volume may have been deleted unexpectedly, and the removal of all apps
-//! must leave no process.
+//! After each experiment, no volume may have been deleted unexpectedly, and removing all apps must
+//! leave no process.
 
 mod approvals;
 mod checks;
@@ -67,7 +67,7 @@ const PROMISES: [(&str, &[Experiment]); 16] = [
     ("services.refusals-follow-the-guide", refusals::ALL),
 ];
 
-/// Makes each experiment once. The timeline gets the log of the first one that fails.
+/// Runs each experiment once. The timeline gets the log of the first experiment that fails.
 pub(super) fn run_all(cx: &mut Context<'_>, rng: &Rng) {
     for (promise, experiments) in PROMISES {
         for (index, experiment) in experiments.iter().enumerate() {

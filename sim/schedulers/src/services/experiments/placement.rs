@@ -1,4 +1,4 @@
-//! Where tasks run: moves, maintenance, constraints, and the roles of groups.
+//! Experiments on where tasks run: moves, maintenance, constraints, and the roles of groups.
 
 use super::super::apps::path;
 use super::super::bench::{Bench, Checked, MINUTE, Program, SECOND, put, require, unforced};
@@ -90,7 +90,7 @@ fn moves_end_with_their_lease(bench: &mut Bench) -> Checked {
     }
     let due = bench.now + MINUTE;
     if bench.toss() {
-        // The master stops asking about a maintenance that has not begun.
+        // The master stops sending inverse offers for a maintenance that has not started.
         plan_maintenance(bench, 0, 3_600);
         bench.ask_to_leave(0)?;
     }
@@ -331,11 +331,7 @@ fn tasks_that_wait_to_move_hold_no_deployment_up(bench: &mut Bench) -> Checked {
     bench.change(put(&[&app, &database]))?;
     plan_maintenance(bench, 0, 0);
     let has_ended = bench.toss();
-    if let Some(window) = bench.cluster.hosts[0]
-        .unavailability
-        .as_mut()
-        .filter(|_| has_ended)
-    {
+    if has_ended && let Some(window) = bench.cluster.hosts[0].unavailability.as_mut() {
         window.duration_nanos = Some(0);
     }
     require(

@@ -1,4 +1,5 @@
-//! Hosts with volumes that are lost or cloned, and masters that return to a backup.
+//! Experiments on lost or cloned hosts with volumes, and on masters that are restored from a
+//! backup.
 
 use super::super::bench::{Bench, Checked, DAY, HOUR, MINUTE, Program, SECOND, require};
 use super::Experiment;
@@ -129,7 +130,7 @@ fn volumes_of_lost_hosts_do_not_expire(bench: &mut Bench) -> Checked {
     })?;
     if bench.toss() {
         bench.change(attach(&key, &[&new]))?;
-        bench.within(10 * SECOND, "the old volume can be taken back", |b| {
+        bench.within(10 * SECOND, "the old volume can be recovered", |b| {
             runs_on(b, &app, &key)
         })?;
     } else {

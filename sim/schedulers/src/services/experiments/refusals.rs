@@ -1,4 +1,4 @@
-//! Requests that must be refused. The bench checks that they change nothing.
+//! Experiments on requests that must be rejected. The bench checks that they change nothing.
 
 use super::super::apps::path;
 use super::super::bench::{Bench, Checked, Program, SECOND, put, require, unforced};
@@ -38,7 +38,7 @@ const SCALED: Autoscale = Autoscale {
     sleep_after: SECOND,
 };
 
-/// For an app with two instances and a health check.
+/// Edits that are invalid for an app with two instances and a health check.
 const INVALID: [Edit; 34] = [
     |app| app.id = path("/shop/tasks"),
     |app| app.id = path("/versions/web"),
@@ -105,7 +105,7 @@ const INVALID: [Edit; 34] = [
     },
 ];
 
-/// For an app with a volume that exists.
+/// Edits that are invalid for an app with an existing volume.
 const INVALID_WITH_VOLUME: [Edit; 8] = [
     |app| app.container = None,
     |app| {
@@ -274,7 +274,11 @@ fn some_tasks_cannot_move_or_scale(bench: &mut Bench) -> Checked {
     let movable = bench.any_task(&web)?;
     for app in [&web, &daemon, &database] {
         let task = bench.any_task(app)?;
-        let to = Some(task.agent.id.clone()).filter(|_| app.id == web.id);
+        let to = if app.id == web.id {
+            Some(task.agent.id.clone())
+        } else {
+            None
+        };
         let moves = vec![(movable.id.clone(), None), (task.id.clone(), to)];
         bench.refuse(Request::Move(moves), "this task cannot move, or not there")?;
         if app.id != database.id {
@@ -360,7 +364,7 @@ fn guards_see_all_that_a_change_affects(bench: &mut Bench) -> Checked {
     }]);
     require(
         is_permitted(bench, &change, false)?,
-        "scaling needs no right to launch",
+        "scaling requires no permission to launch",
     )?;
     let request = Request::Guarded {
         change,
@@ -371,7 +375,8 @@ fn guards_see_all_that_a_change_affects(bench: &mut Bench) -> Checked {
     bench.order(request).map(drop)
 }
 
-/// The guard of a caller who may change the apps in `/shop`, but not run tasks as root.
+/// Whether a change is permitted for a caller who may change the apps in `/shop`, but not run tasks
+/// as root.
 fn is_permitted(bench: &Bench, change: &Change, force: bool) -> Checked<bool> {
     let affected = bench.services.affected(change, force, bench.clock());
     let affected = affected.map_err(|why| format!("the change is refused: {why:?}"))?;

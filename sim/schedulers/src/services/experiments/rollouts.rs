@@ -1,4 +1,4 @@
-//! Deployments that fail, and the versions to which apps return.
+//! Experiments on failed deployments, and the versions to which apps are rolled back.
 
 use super::super::bench::{Bench, Checked, MINUTE, Program, SECOND, put, require, response};
 use super::Experiment;
@@ -62,7 +62,7 @@ fn upgrades_fail_at_their_deadline(bench: &mut Bench) -> Checked {
         .is_some_and(|one| one.outcome == outcome);
     require(
         is_shown && bench.is_defined(left),
-        "autoRevert decides on the return",
+        "autoRevert decides on the rollback",
     )?;
     bench.wait(5 * SECOND)?;
     require(
@@ -107,7 +107,7 @@ fn progress_restarts_the_deadline(bench: &mut Bench) -> Checked {
         );
     }
     *bench.program(&new) = Program::SICK;
-    bench.within(MINUTE, "one new task serves", |b| b.serving(&new) == 1)?;
+    bench.within(MINUTE, "one new task is ready", |b| b.serving(&new) == 1)?;
     bench.after(
         deadline,
         "the deadline counts from the last progress",
@@ -134,13 +134,13 @@ fn crashes_fail_an_upgrade(bench: &mut Bench) -> Checked {
     let mut new = bench.rebuilt(&old, Program::GOOD);
     new.rollout.deadline = Some(10 * MINUTE);
     new.health_checks[0].max_consecutive_failures = 1;
-    // The upgrade lasts until this task has ended.
+    // The rolling update lasts until this task has exited.
     let last = bench.any_task(&old)?.id.clone();
     bench.process(&last).program.stops_after = MINUTE;
     bench.put(&new)?;
     for _ in 0..(instances / 10).max(3) {
         require(!bench.has_failed(&new), "fewer crashes fail no upgrade")?;
-        bench.within(MINUTE, "all new tasks serve", |b| {
+        bench.within(MINUTE, "all new tasks are ready", |b| {
             b.serving(&new) == instances as usize
         })?;
         let id = bench.any_task(&new)?.id.clone();
@@ -217,7 +217,8 @@ fn returns_skip_bad_versions(bench: &mut Bench) -> Checked {
     let mut bad = bench.rebuilt(&good, Program::SICK);
     let has_served = bench.toss();
     if has_served {
-        // One task serves, and then the upgrade fails, or is left before its promotion.
+        // One task becomes ready, and then the rolling update fails, or is abandoned before its
+        // promotion.
         *bench.program(&bad) = Program::GOOD;
         (bad.upgrade, bad.rollout.auto_revert) = (strategy(100, 0), false);
         bad.rollout.canaries = bench.number(0, 1);
@@ -243,7 +244,7 @@ fn returns_skip_bad_versions(bench: &mut Bench) -> Checked {
         history.rollback_to == Some(version),
         "the last good version is offered",
     )?;
-    // A return has no deadline.
+    // A rollback has no deadline.
     *bench.program(&good) = Program::starts_after(deadline + 2 * SECOND);
     let lost = bench.any_task(&good)?.id.clone();
     if has_served && bench.toss() {
@@ -253,13 +254,16 @@ fn returns_skip_bad_versions(bench: &mut Bench) -> Checked {
     }
     require(
         bench.is_defined(&good),
-        "the app returns to the last good version",
+        "the app is rolled back to the last good version",
     )?;
-    let setback = bench.view(&good).setback;
+    let failed_deployment = bench.view(&good).setback;
     bench.kill(&lost)?;
     bench.maybe_fail_over()?;
     bench.finish(&good)?;
-    require(bench.view(&good).setback == setback, "a return cannot fail")
+    require(
+        bench.view(&good).setback == failed_deployment,
+        "a rollback cannot fail",
+    )
 }
 
 fn all_apps_of_a_deployment_return(bench: &mut Bench) -> Checked {
@@ -308,7 +312,7 @@ fn versions_that_have_served_are_known(bench: &mut Bench) -> Checked {
             .unwrap_or_default();
         require(
             history.rollback_to == served.last().copied(),
-            "a rollback has a served target",
+            "the target of a rollback has been ready",
         )?;
         match works {
             true => served.push(version),
@@ -316,7 +320,7 @@ fn versions_that_have_served_are_known(bench: &mut Bench) -> Checked {
         }
         require(
             history.never_served == never_served,
-            "versions that never served are marked",
+            "versions that were never ready are marked",
         )?;
     }
     Ok(())
@@ -373,7 +377,7 @@ fn failed_scaling_distrusts_no_version(bench: &mut Bench) -> Checked {
     })?;
     require(
         bench.view(&app).instances == 1,
-        "the app returns to its former number",
+        "the app returns to its previous instance count",
     )
 }
 

@@ -1,4 +1,4 @@
-//! Instances that follow the load.
+//! Experiments on autoscaling.
 
 use super::super::bench::{Bench, Checked, HOUR, MINUTE, Program, SECOND, require};
 use super::Experiment;
@@ -39,7 +39,7 @@ fn scaled_app(bench: &mut Bench, min: u32, max: u32) -> (App, Autoscale) {
     (app, rules)
 }
 
-/// A load balancer reports, and confirms all kills.
+/// Sends a load balancer's traffic report, which also confirms all kills.
 fn send(bench: &mut Bench, app: &App, name: &str, traffic: Traffic) -> Checked {
     let killed = bench
         .tasks(app)
@@ -74,7 +74,7 @@ fn report(bench: &mut Bench, app: &App, name: &str, need: u64) -> Checked {
     )
 }
 
-/// Reports every 2 s until the instances change. Returns after how long, or `most`.
+/// Sends a report every 2 s until the instance count changes. Returns the elapsed time, or `most`.
 fn time_to_change(
     bench: &mut Bench,
     app: &App,
@@ -124,7 +124,8 @@ impl Demand {
         )
     }
 
-    /// Call this before each report is sent, with its measurements in `latest`.
+    /// Computes the expected instance count. Call this before each report is sent, with its
+    /// measurements in `latest`.
     fn instances(&mut self, bench: &Bench, app: &App, rules: Autoscale) -> u32 {
         let now = bench.now;
         let count = bench.view(app).instances;
@@ -175,7 +176,9 @@ fn instances_follow_the_load(bench: &mut Bench) -> Checked {
     ]);
     app.cpus = Scalar::from_units(2);
     rules.cpu = sources.contains(&"cpu").then_some(Ratio::percent(25));
-    rules.requests = rules.requests.filter(|_| sources.contains(&"edge"));
+    if !sources.contains(&"edge") {
+        rules.requests = None;
+    }
     app.autoscale = Some(rules);
     bench.deploy(&app)?;
     let mut demand = Demand::default();
@@ -244,7 +247,7 @@ fn measure(
     let mut tasks = bench.services.measured_tasks();
     require(
         tasks.len() == bench.serving(app),
-        "all tasks that serve are measured",
+        "all ready tasks are measured",
     )?;
     let each = CPU_EACH * percent / 110 / tasks.len() as u64;
     if tasks.len() > 1 && bench.rng.chance(1, 6) {
@@ -376,7 +379,7 @@ fn some_times_allow_no_scaling_down(bench: &mut Bench) -> Checked {
             bench.put(&new)?;
         }
         _ => {
-            // The use of CPUs is not known for a task that does not serve.
+            // CPU usage is unknown for a task that is not ready.
             let mut app = app;
             app.autoscale = Some(Autoscale {
                 cpu: Some(Ratio::ONE),

@@ -1,4 +1,4 @@
-//! Secrets that are missing, change, or make tasks crash.
+//! Experiments on secrets that are missing, change, or make tasks crash.
 
 use super::super::bench::{Bench, Checked, MINUTE, Program, SECOND, require};
 use super::Experiment;
@@ -22,7 +22,8 @@ pub(super) const ALL: &[Experiment] = &[
 
 const NAME: &str = "password";
 
-/// The masters keep all previous values, or none.
+/// The versions of the secret. With `keeps`, the masters keep all previous values, and otherwise
+/// none.
 fn versions(version: u64, keeps: bool) -> SecretVersions {
     let previous = if keeps {
         Vec::from_iter(1..version)
@@ -156,7 +157,7 @@ fn failed_values_are_left(bench: &mut Bench) -> Checked {
     bench.finish(&app)?;
     let tasks = bench.instances(&app);
     let mut bad = good;
-    let pin = Some(good).filter(|_| keeps && reverts);
+    let pin = if keeps && reverts { Some(good) } else { None };
     for _ in 0..bench.number(1, 2) {
         bad += 1;
         bench.bad_secrets.insert(bad);
@@ -194,7 +195,7 @@ fn failed_values_are_left(bench: &mut Bench) -> Checked {
                 .is_some_and(|last| b.now < last.at + SECOND / 10)
         })?;
     } else {
-        // The value works now, for example because the database has it too.
+        // The value works now, for example because the database has been updated too.
         bench.bad_secrets.clear();
         bench.change(Change::Restart(app.id.clone()))?;
     }

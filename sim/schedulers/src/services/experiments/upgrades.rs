@@ -1,4 +1,4 @@
-//! Deployments without a rollout.
+//! Experiments on deployments without `rollout` settings.
 
 use super::super::apps::path;
 use super::super::bench::{
@@ -194,7 +194,7 @@ fn steps_follow_dependencies(bench: &mut Bench) -> Checked {
         false => vec![path("/base/cache"), path("/base/db"), path("/missing")],
     };
     apps[3].dependencies = vec![path("/api")];
-    // The first round creates the apps, and the second one upgrades them.
+    // The first round creates the apps, and the second updates them.
     for _ in 0..2 {
         for app in &mut apps {
             let start_up = bench.seconds(1, 6);
@@ -281,12 +281,12 @@ fn forced_changes_take_upgrades_over(bench: &mut Bench) -> Checked {
     } else {
         bench.put(&new)?;
     }
-    let setback = bench
+    let failed_deployment = bench
         .view(&new)
         .setback
         .map(|one| (one.deployment.clone(), one.outcome));
     require(
-        setback == Some((first, outcome)),
+        failed_deployment == Some((first, outcome)),
         "the end of a deployment is shown",
     )?;
     bench.maybe_fail_over()?;
@@ -407,7 +407,7 @@ fn apps_that_are_taken_over_wait_for_their_step(bench: &mut Bench) -> Checked {
     (new.instances, new.rollout.canaries) = (3, 1);
     bench.change(put(&[&base, &new]))?;
     if bench.toss() {
-        // Cancelling approves no upgrade, also before its step.
+        // Cancelling does not approve a rolling update, even before its step has started.
         bench.cancel(&base)?;
     } else {
         let base = bench.rebuilt(&base, Program::STUCK);

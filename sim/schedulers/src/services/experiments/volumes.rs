@@ -1,4 +1,4 @@
-//! The volumes that belong to an app.
+//! Experiments on volumes that belong to an app.
 
 use super::super::bench::{Bench, Checked, DAY, MINUTE, Program, SECOND, put, require, unforced};
 use super::super::requests::forced;
@@ -61,7 +61,8 @@ pub(super) fn make_spare(bench: &mut Bench, app: &App, host: usize) -> Checked<K
     Ok(key)
 }
 
-/// Requires that exactly these volumes were deleted since the last call, and leave their disks.
+/// Asserts that exactly these volumes were deleted since the last call, and that they disappear
+/// from their disks.
 pub(super) fn require_deleted(bench: &mut Bench, keys: &[&Key], cause: DeletionCause) -> Checked {
     let mut expected: Vec<_> = keys.iter().map(|key| (Arc::clone(key), cause)).collect();
     expected.sort_by(|one, other| one.0.cmp(&other.0));
@@ -194,15 +195,17 @@ fn resizes_reserve_first(bench: &mut Bench) -> Checked {
     let id = bench.any_task(&old)?.id.clone();
     bench.put(&new)?;
     bench.maybe_fail_over()?;
-    bench.stays(20 * SECOND, "the old task runs until there is room", |b| {
-        b.keeps(&id)
-    })?;
+    bench.stays(
+        20 * SECOND,
+        "the old task runs until there is capacity",
+        |b| b.keeps(&id),
+    )?;
     require(
         bench.why(&new).contains("waits for another"),
         "what is missing is named",
     )?;
     if bench.toss() {
-        // The addition is reserved, and then no longer needed.
+        // The additional space is reserved, and then no longer needed.
         bench.scale(&mut filler, 0)?;
         bench.finish(&new)?;
         if expected[2] != 300 {
@@ -224,7 +227,7 @@ fn resizes_reserve_first(bench: &mut Bench) -> Checked {
 fn volumes_never_shrink(bench: &mut Bench) -> Checked {
     let small = bench.database("/db", 1, 100);
     bench.deploy(&small)?;
-    // A size for which no agent had room does not count.
+    // A size that fitted on no agent does not count.
     bench.put(&resized(&small, 5_000))?;
     let mut large = bench.rebuilt(&resized(&small, 200), Program::STUCK);
     (large.rollout.deadline, large.rollout.auto_revert) = (Some(15 * SECOND), true);
@@ -233,11 +236,13 @@ fn volumes_never_shrink(bench: &mut Bench) -> Checked {
     bench.maybe_fail_over()?;
     let smaller = forced(put(&[&resized(&large, 150)]));
     bench.refuse(smaller, "a volume cannot shrink")?;
-    bench.within(MINUTE, "the upgrade returns", |b| b.is_defined(&small))?;
+    bench.within(MINUTE, "the rolling update is rolled back", |b| {
+        b.is_defined(&small)
+    })?;
     bench.finish(&small)?;
     require(
         bench.cluster.reserved("disk") == 200,
-        "a return does not touch a volume",
+        "a rollback does not touch a volume",
     )
 }
 
@@ -267,7 +272,7 @@ fn wipes_delete_what_they_name(bench: &mut Bench) -> Checked {
         )?;
         bench.order(on_host)?;
     } else {
-        // The order outlasts the leader.
+        // The request to wipe the volume survives a failover.
         let host = bench.host_of(&task);
         bench.cluster.hosts[host].is_active = false;
         let request = bench.pick(&[wipe, on_host]);
@@ -369,9 +374,11 @@ fn each_resize_reserves_its_own_addition(bench: &mut Bench) -> Checked {
     let id = bench.any_task(&app)?.id.clone();
     (app.mem, app.upgrade) = (Scalar::from_units(100_000), strategy(0, 0));
     bench.put(&app)?;
-    bench.stays(10 * SECOND, "no task ends for a size without room", |b| {
-        b.keeps(&id)
-    })
+    bench.stays(
+        10 * SECOND,
+        "no task is killed for a size that does not fit",
+        |b| b.keeps(&id),
+    )
 }
 
 fn reservations_are_awaited_while_offers_are_missing(bench: &mut Bench) -> Checked {

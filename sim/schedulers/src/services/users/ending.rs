@@ -1,4 +1,4 @@
-//! What the users request after the healing, and what they wait for.
+//! What the users request after all faults are healed, and what they wait for.
 
 use super::Deployers;
 use crate::services::apps::{path, pick};
@@ -9,8 +9,8 @@ use std::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_services::{AppChange, AppView, Change, Mode, PathId, Request, Selection, Services};
 
-/// After the healing, users wait this long for an unreachable task before they kill it.
-const PATIENCE: Duration = Duration::from_secs(45);
+/// After all faults are healed, users wait this long for an unreachable task before they kill it.
+const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(45);
 
 impl Deployers {
     pub(super) fn next_request(
@@ -37,11 +37,11 @@ impl Deployers {
             return Some(repair);
         }
         self.has_converged = self.difference(cx, leader).is_none();
-        if self.settings.calm || cx.now() < healed_at + PATIENCE {
+        if self.settings.calm || cx.now() < healed_at + UNREACHABLE_TIMEOUT {
             return None;
         }
-        // Agents that were cut off during their maintenance shut down for good after the healing.
-        // Then an app with one instance on each host may want more hosts than are left.
+        // Agents that were cut off during their maintenance shut down permanently once they
+        // reconnect. An app with one instance per host may then need more hosts than are left.
         let left = cx.connected_agents().len() as u32;
         let is_too_large = |id: &PathId| {
             leader
@@ -57,12 +57,13 @@ impl Deployers {
             let mode = Mode::Update;
             return Some(forced(Change::Apps { apps, mode }));
         }
-        // `/shop/db` waits forever for such an agent.
+        // `/shop/db` would wait forever for an agent that has shut down.
         let hosts = (1..=self.settings.agents).map(|number| format!("agent-{number}"));
         let lost: Vec<String> = hosts
             .filter(|host| !cx.connected_agents().contains(&host.as_str()))
             .collect();
-        // Two of them may be the whole rack that the constraints of `/batch/worker` ask for.
+        // The agents that have shut down may be the whole rack that the constraints of
+        // `/batch/worker` require.
         let worker = path("/batch/worker");
         let is_wanted = |view: AppView| view.definition.app.instances > 0;
         if lost.len() >= 2 && leader.app(&worker).is_some_and(is_wanted) {

@@ -29,9 +29,10 @@ impl Inputs<'_> {
         (job, plan)
     }
 
-    /// Returns the plan if the job needs a schedule.
+    /// Gives the job a random trigger. Returns the plan if the trigger is a schedule.
     fn set_trigger(&mut self, reference: &Reference, job: &mut Job) -> Option<Plan> {
-        // Earlier names form graphs with common ancestors. Any name may form a cycle.
+        // Choosing earlier names as parents creates graphs with common ancestors. Choosing any name
+        // may create a cycle.
         let earlier = self.mix.names.iter().position(|name| *name == job.name)?;
         let mut candidates = &self.mix.names[..earlier];
         if !self.mix.is_stable && self.rng.chance(1, 6) {
