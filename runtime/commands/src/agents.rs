@@ -8,7 +8,7 @@ use tepui_core::ids::AgentId;
 use tepui_node::http::client;
 use tepui_node::net::find::Masters;
 
-/// How long to wait for an answer at one of an agent's addresses before the next one is tried.
+/// The timeout for each of an agent's addresses.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Queries the masters for the `host:port` of an agent.
@@ -46,8 +46,8 @@ pub(super) async fn find_agent(masters: &Masters, agent_id: &AgentId) -> Result<
     Err(error)
 }
 
-/// The agent's host name and its IP address, each with the port. The name may have no meaning
-/// outside of the agent's own network.
+/// Returns the agent's host name and IP address, each with the port. The name may not resolve
+/// outside the agent's network.
 fn addresses_of(slaves: &Value, agent_id: &AgentId) -> Option<Vec<String>> {
     let list = slaves.get("slaves")?.as_array()?;
     let agent = list.iter().find(|agent| agent["id"] == agent_id.as_str())?;
@@ -72,8 +72,8 @@ struct AgentState {
     id: String,
 }
 
-/// The first of these addresses at which this agent answers. The agent's id is checked, because
-/// another agent may have the same host name, such as `localhost`.
+/// Returns the first address at which this agent responds. Checks the agent's id, because another
+/// agent may have the same host name, such as `localhost`.
 async fn reachable(addresses: &[String], agent_id: &AgentId) -> Result<String, String> {
     let mut errors = Vec::new();
     for address in addresses {
@@ -94,7 +94,7 @@ async fn reachable(addresses: &[String], agent_id: &AgentId) -> Result<String, S
     Err(errors.join("; "))
 }
 
-/// Fails if the caller was refused. No other server would answer differently.
+/// Fails if the server refused the caller, since every other server would too.
 pub(super) fn allowed(address: &str, answer: &client::Answer) -> Result<(), String> {
     let refusal = credentials::refusal(address, answer.status.as_u16(), &answer.body);
     refusal.map_or(Ok(()), |refusal| Err(refusal.message))

@@ -6,7 +6,7 @@ use tepui_node::http::client;
 use tepui_node::net::find::Masters;
 use tokio::task::JoinSet;
 
-/// How long the first master has to answer before the others are asked too.
+/// How long the first master gets to respond before the others are probed too.
 const HEAD_START: Duration = Duration::from_millis(100);
 
 /// How long [`ordered`] waits for any master.

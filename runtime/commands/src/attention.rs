@@ -86,9 +86,10 @@ fn lists<T: DeserializeOwned>(
     all
 }
 
-/// The tasks that failed in the last hour, if there are any. Most need no operator.
+/// Returns a note about the tasks that failed in the last hour, if any. Most such failures need no
+/// operator.
 fn failed(session: &mut Session<'_, '_>, view: &Overview) -> Result<Option<Fault>, Failure> {
-    // The overview counts all that are still listed.
+    // Skip the query if the overview, which counts all listed tasks, shows no failures.
     if view.tasks.keys().all(|state| state.family() != Family::Bad) {
         return Ok(None);
     }
@@ -104,9 +105,10 @@ fn failed(session: &mut Session<'_, '_>, view: &Overview) -> Result<Option<Fault
     Ok((count > 0).then_some(note))
 }
 
-/// Which agents are out of service, and why. A scheduler only sees that they send no offers.
+/// Explains which agents are out of service and why. A scheduler only sees that they send no
+/// offers.
 pub fn of_agents(session: &mut Session<'_, '_>) -> Vec<String> {
-    // The scheduler's own reasons are still of use without these.
+    // Ignore errors: the scheduler's own reasons are still useful without these.
     let faults = session.view::<Vec<Fault>>("faults").unwrap_or_default();
     let faults = faults
         .iter()

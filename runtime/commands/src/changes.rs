@@ -14,14 +14,14 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// Moves to the first line and clears the terminal.
 pub const CLEAR: &str = "\x1b[H\x1b[2J";
 
-/// The stream of changes, opened when it is first needed, and again when it breaks.
+/// The stream of changes. It is opened lazily, and reopened when it breaks.
 #[derive(Default)]
 pub struct Changes {
     lines: Option<BufReader<Box<dyn Read>>>,
-    /// The position in the cluster's history that was read last. The stream begins there, so that
-    /// no change falls between an answer and the stream.
+    /// The position in the cluster's history that was read last. The stream starts there, so that
+    /// no change is missed between a query and the stream.
     pub at: Option<String>,
-    /// When waiting ends with [`code::TIMEOUT`].
+    /// The time at which waiting fails with [`code::TIMEOUT`].
     deadline: Option<Moment>,
     /// Whether the warning that no master responds was printed.
     has_complained: bool,
@@ -113,7 +113,7 @@ impl Changes {
         Ok(())
     }
 
-    /// The time that is left.
+    /// The time left until the deadline. Fails if it has passed.
     fn left(&self, session: &Session<'_, '_>) -> Result<Option<Duration>, Failure> {
         let Some(deadline) = self.deadline else {
             return Ok(None);

@@ -126,7 +126,7 @@ fn check(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(Level, String)
         .cloned()
         .collect();
     merge(&mut faults);
-    // A bar separates the text from the numbers.
+    // In Nagios' format, `|` separates the text from the performance data.
     let text = |fault: &Fault| sentence(fault, now).replace('|', "/");
     let mut out = match &*faults {
         [] => "no condition needs an operator".to_string(),
@@ -176,7 +176,7 @@ fn check(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(Level, String)
     Ok((Level::of(&faults), plain_lines(&out)))
 }
 
-/// The text without control characters, except ends of lines.
+/// Removes control characters, except newlines.
 fn plain_lines(text: &str) -> String {
     let lines: Vec<_> = text.lines().map(plain).collect();
     lines.join("\n")

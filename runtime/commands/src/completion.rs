@@ -113,7 +113,7 @@ fn split(line: &str) -> Vec<String> {
     words
 }
 
-/// Marks the arguments that take names of the cluster.
+/// Marks an argument that takes names from the cluster.
 fn marked(arg: Arg) -> Arg {
     let kind = arg
         .get_value_names()
@@ -189,7 +189,7 @@ pub fn candidates(around: &mut Environment<'_>, flags: &Words) -> Result<(), Fai
     Ok(())
 }
 
-/// Names that begin like the word at the cursor.
+/// Fetches the names that start with the word at the cursor.
 fn names(
     around: &mut Environment<'_>,
     flags: &Words,

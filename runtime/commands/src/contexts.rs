@@ -43,7 +43,7 @@ pub struct To {
     pub token_file: Option<PathBuf>,
 }
 
-/// Like [`To`], for the commands that Mesos has too. There the variable `MESOS_MASTER` counts as
+/// Like [`To`], for commands that also exist in Mesos. For these, `MESOS_MASTER` acts as
 /// `--master`, as it does in Mesos.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Reach {
@@ -65,7 +65,7 @@ pub struct Reach {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
     Read,
-    /// A protected context allows this only if `--context` names it.
+    /// A change. A protected context allows it only if `--context` is given explicitly.
     Change,
 }
 
@@ -141,7 +141,7 @@ pub struct Target {
     pub is_named: bool,
 }
 
-/// A cluster with a name.
+/// A named cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Context {
@@ -187,7 +187,7 @@ impl Contexts {
         let path = directory.join(FILE);
         let text = toml::to_string(self).map_err(|error| wrong(&path, &error))?;
         fs::create_dir_all(directory).map_err(|error| wrong(&path, &error))?;
-        // Only the owner can read the file, because an address of ZooKeeper can have a password.
+        // Make the file private, because a ZooKeeper URL can contain a password.
         replaced::write(&path, text.as_bytes()).map_err(|error| wrong(&path, &error))?;
         Ok(path)
     }

@@ -28,7 +28,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// At most this many bytes of keys are read at once. A pasted text can be longer.
 const KEYS_MAX: usize = 1024;
 
-/// What ctrl-C types.
+/// The byte that Ctrl-C sends.
 const INTERRUPT: u8 = 3;
 
 /// Runs a command. `program` describes all commands, for completion and manual pages.
@@ -42,10 +42,11 @@ pub fn run(command: &Command, program: fn() -> clap::Command) -> Result<ExitCode
 /// Requests a path of the leader, and returns the body.
 pub type Get<'a> = &'a mut dyn FnMut(&str) -> Result<Vec<u8>, Failure>;
 
-/// Lets `work` read the cluster that `to` names, with the same context and token as all commands.
+/// Lets `work` read the cluster that `to` selects, with the same context and token as other
+/// commands.
 ///
 /// # Errors
-/// Those of `work`, and if the context or the token is invalid.
+/// If `work` fails, or the context or token is invalid.
 pub fn reading<T>(
     to: &To,
     work: &mut dyn FnMut(Get<'_>) -> Result<T, Failure>,
@@ -125,12 +126,13 @@ impl World for Outside {
         let start = request.timeout.unwrap_or(START_TIMEOUT);
         let probed = self.runtime.block_on(answering::probed(&masters, start));
         let masters = probed.map_err(Unreachable)?;
-        // A file is read again each time, because it can change while a command follows events.
+        // Do not cache a file's masters, because the file can change while a command follows
+        // events.
         if !text.starts_with("file://") {
             self.latest = Some((text.to_owned(), masters.clone()));
         }
         let json = request.body.map(str::as_bytes);
-        // The master passes it on to a scheduler that requires it.
+        // The master forwards these credentials to a scheduler that requires them.
         let login = std::env::var("TEPUI_HTTP_CREDENTIALS").ok();
         let asking = async {
             let mut failures = Vec::new();
@@ -143,7 +145,7 @@ impl World for Outside {
                     answer.map_err(|error| error.to_string())
                 };
                 match tokio::time::timeout(start, asked).await {
-                    // That master has not passed the request on, so it is safe to repeat.
+                    // That master did not forward the request, so it is safe to retry.
                     Ok(Ok(answer)) if answer.status().as_u16() == 421 => {
                         failures.push(format!("{address} is refused by the leader"));
                     }
@@ -197,14 +199,14 @@ impl World for Outside {
         let time = Timespec::try_from(time).ok();
         let mut polled = [PollFd::new(&input, PollFlags::IN)];
         match poll(&mut polled, time.as_ref()) {
-            // A signal, such as the one for a new size of the terminal.
+            // A timeout, or a signal such as a terminal resize.
             Ok(0) | Err(Errno::INTR) => return Vec::new(),
             _ => {}
         }
         let mut keys = vec![0; KEYS_MAX];
         match read(input, &mut keys) {
             Err(Errno::INTR | Errno::AGAIN) => Vec::new(),
-            // The terminal is gone, and with it the user.
+            // The terminal has closed, so act as if the user pressed Ctrl-C.
             Ok(0) | Err(_) => vec![INTERRUPT],
             Ok(count) => {
                 keys.truncate(count);

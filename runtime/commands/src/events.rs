@@ -45,7 +45,7 @@ pub struct Flags {
     pub to: To,
 }
 
-/// The events that were written last. Several can have the same time.
+/// Tracks the most recently printed events, since several can have the same timestamp.
 #[derive(Default)]
 struct Written {
     at: Option<Moment>,
@@ -93,7 +93,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
     }
 }
 
-/// Writes the newest events that were not written yet, oldest first.
+/// Prints the events that have not been printed yet, oldest first.
 fn write_new(
     session: &mut Session<'_, '_>,
     filter: &str,

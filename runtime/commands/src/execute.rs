@@ -75,13 +75,13 @@ pub(super) fn variable(text: &str) -> Result<(String, String), String> {
     }
 }
 
-/// At the end, how long to wait until the last messages have reached the master.
+/// How long to wait at exit for the last messages to reach the master.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The variable that sets the size at which agents rotate output. Zero disables that.
 const ROTATION: &str = "TEPUI_OUTPUT_FILE_SIZE";
 
-/// How many notices may wait to be shown.
+/// The maximum number of notices queued for display.
 const NOTICES_MAX: usize = 4_096;
 
 /// Runs the command and waits for it to exit.
@@ -153,7 +153,8 @@ impl Flags {
                 .environment
                 .push((ROTATION.to_owned(), String::from("0")));
         }
-        // The usual way to a secure cluster is `tepui init` as root, and its agents refuse root.
+        // Secure clusters are usually set up with `tepui init` as root, and their agents refuse to
+        // run tasks as root.
         let is_own_user = self.user.is_none() && self.container.docker_image.is_none();
         if is_own_user && tepui_http::secure::is_on() && nix::unistd::geteuid().is_root() {
             let instead = (CommandInfo::USER_INSTEAD_OF_ROOT.into(), "nobody".into());
@@ -280,7 +281,7 @@ async fn serve(
 async fn leave(ports: &mut FrameworkPorts<Execute>) {
     ports.masters.close_all();
     if let Some(link) = ports.last_link.take() {
-        // Ignore a timeout: a master that no longer reads notices the end of the connection.
+        // Ignore a timeout: the master will notice that the connection closed.
         let _ = tokio::time::timeout(LEAVE_TIMEOUT, link).await;
     }
 }
@@ -294,12 +295,12 @@ fn exit_code(
     shown: Result<(), Failure>,
 ) -> Result<ExitCode, Failure> {
     if output_failed || exit.code == 0 {
-        // A caller who received only a part of the output must notice it.
+        // Fail if output was lost, so that the caller notices.
         shown?;
     } else if let Err(lost) = shown {
         report(lost.message);
     }
-    // The end of a task was reported already.
+    // A task's final state was already printed, so only print other messages.
     if exit.code != 0 && !exit.message.is_empty() && !exit.message.starts_with("TASK_") {
         report(first_line(&exit.message));
     }
@@ -353,8 +354,8 @@ impl Showing {
         let is_labelled = waiting.instances > 1;
         let explaining = tokio::spawn(waiting.explain());
         let mut framework = None;
-        // Whether it was reported already that no leader is found. It is not reported again for
-        // every attempt, and not at all if a master only answers that it does not lead.
+        // Whether the lack of a leader was already reported. It is reported only once, and not at
+        // all if a master merely replies that it is not the leader.
         let mut without_master = false;
         let mut following = Following::new();
         let mut begun = BTreeSet::new();

@@ -9,11 +9,11 @@ pub mod code {
     pub const DONE: u8 = 0;
     /// The command failed, or the condition that it waits for can no longer be met.
     pub const FAILED: u8 = 1;
-    /// Wrong flags, or a filter that is not understood.
+    /// Invalid flags, or an invalid filter.
     pub const USAGE: u8 = 2;
     /// The name matches nothing, or is ambiguous.
     pub const MISSING: u8 = 3;
-    /// No master answers, or none leads.
+    /// No master is reachable, or there is no leader.
     pub const NO_MASTER: u8 = 4;
     /// Not allowed, or not confirmed.
     pub const REFUSED: u8 = 5;
@@ -47,7 +47,7 @@ commands, `plan` and `rehearse` define their own codes.";
 /// The exit code and error message of a failed command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// What failed, where, and what to do about it. Empty if there is nothing to say.
+    /// What failed, where, and what to do about it. If empty, nothing is printed.
     pub message: String,
     pub code: u8,
 }

@@ -90,7 +90,7 @@ impl<'a> Place<'a> {
         text: &'a str,
         framework: Option<&str>,
     ) -> Result<Place<'a>, Failure> {
-        // The id of a job's task has four colons of its own: `ct:DUE:ATTEMPT:JOB:`.
+        // The id of a job's task contains four colons itself: `ct:DUE:ATTEMPT:JOB:`.
         let own = if text.starts_with("ct:") { 4 } else { 0 };
         let colon = text.match_indices(':').nth(own);
         let (task, file) = colon.map_or((text, ""), |(at, _)| (&text[..at], &text[at + 1..]));
@@ -111,7 +111,8 @@ impl<'a> Place<'a> {
     }
 }
 
-/// The failure to read a file of a task, with the task's name. For a missing file, it says why.
+/// Adds the task's name to a failure to read one of its files. For a missing file, also explains
+/// why.
 pub fn explained(failure: &Failure, task: &TaskRow, file: &str) -> Failure {
     let id = short(&task.task_id);
     // Some error responses have a message, others only a status.
@@ -198,7 +199,8 @@ pub fn cat(session: &mut Session<'_, '_>, flags: &Show) -> Result<(), Failure> {
     copy(session, body, flags.raw)
 }
 
-/// Copies bytes to the output: to a pipe as they are, to a terminal without control characters.
+/// Copies bytes to the output, unchanged for a pipe, and with control characters escaped for a
+/// terminal.
 pub fn copy(
     session: &mut Session<'_, '_>,
     mut body: Box<dyn Read>,
@@ -213,7 +215,7 @@ pub fn copy(
                 Err(error) => return Err(session.broken(&error)),
             };
             session.around.out.write_all(&part[..length])?;
-            // Some answers never end, such as those to SUBSCRIBE.
+            // Flush after each chunk, since some responses never end, such as that to SUBSCRIBE.
             session.around.out.flush()?;
         }
     }
@@ -223,7 +225,7 @@ pub fn copy(
     loop {
         line.clear();
         match lines.by_ref().take(PART).read_until(b'\n', &mut line) {
-            // The next prompt begins on a line of its own.
+            // Add a final newline, so that the shell's prompt starts on its own line.
             Ok(0) if !has_end => return session.say(format_args!("")),
             Ok(0) => return Ok(()),
             Ok(_) => {}
@@ -250,7 +252,7 @@ pub fn cp(session: &mut Session<'_, '_>, flags: &Copy) -> Result<(), Failure> {
         return Err(Failure::new(code::REFUSED, text));
     }
     let mut body = download(session, &flags.place, flags.framework.as_deref())?;
-    // A download that breaks off must not look like a whole file.
+    // Download to a temporary name, so that a partial file does not look complete.
     let mut part = local.clone().into_os_string();
     part.push(".part");
     let part = PathBuf::from(part);

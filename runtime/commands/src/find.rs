@@ -24,8 +24,8 @@ pub struct Finder<R: 'static> {
     pub thing: &'static str,
     /// The field that sorts the objects by name.
     pub sort: &'static str,
-    /// Filters to try one after another, with the name in place of `{}`. Whole names come first, so
-    /// that `cart.1` is found although `cart.10` exists.
+    /// Filters to try in order, with the name in place of `{}`. Exact matches come first, so that
+    /// `cart.1` is found even if `cart.10` exists.
     pub steps: &'static [&'static str],
     /// The fields against which a list of names can be matched, starting with the id.
     pub fields: &'static [&'static str],
@@ -36,7 +36,7 @@ pub struct Finder<R: 'static> {
     /// The fields that identify an object exactly, starting with the id, each with the equivalent
     /// comparison on a row.
     pub whole: &'static [(&'static str, Equals<R>)],
-    /// The filter for things that can still be changed.
+    /// The filter for objects that can still be changed.
     pub live: &'static str,
     /// Describes an object that can no longer be changed, as in `is gone already`.
     pub over: &'static str,
@@ -74,7 +74,7 @@ pub fn find_among<R: DeserializeOwned>(
         let filter = step.replace("{}", &quoted);
         let asked = ListRequest::first(&filter, limit).by(finder.sort);
         let (mut rows, total) = first::<R>(session, finder.kind.path, &asked)?;
-        // In a filter, a comma separates several names.
+        // Check the rows again, because a comma in the name means "or" in a filter.
         let is_meant = |row: &R| {
             let mut names = (finder.names)(row).into_iter();
             names.any(|other| other.to_lowercase().contains(&wanted))
@@ -85,7 +85,7 @@ pub fn find_among<R: DeserializeOwned>(
             (0, _) => {}
             (1, 1) => return Ok(Lookup::One(rows.remove(0))),
             _ => {
-                // `S7` is the whole last part of one id, and the beginning of others.
+                // Prefer a match on the id's whole last segment: `S7` is also a prefix of `S70`.
                 let is_last = |row: &R| {
                     let id = (finder.names)(row)[0].to_lowercase();
                     id.strip_suffix(&wanted)

@@ -17,7 +17,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// How often all masters are asked before a cluster counts as one without a leader.
 const TRIES: usize = 3;
 
-/// What is known of the masters while none leads.
+/// The state of the masters while there is no leader.
 pub struct Absence {
     /// An error that says how many masters respond, and lists those that do not.
     pub failure: Failure,
@@ -25,7 +25,7 @@ pub struct Absence {
     pub masters: Masters,
 }
 
-/// The overview, and why no master leads if that is so.
+/// The overview and, if there is no leader, the reason.
 pub struct State {
     pub body: Vec<u8>,
     pub view: Overview,
@@ -43,7 +43,7 @@ pub fn overview(session: &mut Session<'_, '_>) -> Result<State, Failure> {
         let view: Overview = session.parsed(&body)?;
         let has_leader = view.masters.leader.is_some();
         absence = if has_leader { None } else { search(session)? };
-        // A master reports this time once it has waited for an election.
+        // A master sets this time only after it has waited for an election.
         let has_waited = view.masters.since != Moment(0);
         let is_stuck = |absence: &Absence| has_waited && absence.masters.are_too_few();
         if has_leader || absence.as_ref().is_some_and(is_stuck) {
@@ -63,7 +63,7 @@ pub fn overview(session: &mut Session<'_, '_>) -> Result<State, Failure> {
     })
 }
 
-/// Fails if no master leads. Returns whether the session asks another master from now on.
+/// Fails if there is no leader. Returns whether the session switched to another master.
 pub fn check(session: &mut Session<'_, '_>) -> Result<bool, Failure> {
     let before = session.target.masters.clone();
     match overview(session)?.absence {
@@ -84,8 +84,8 @@ pub fn get(session: &mut Session<'_, '_>, path: &str) -> Result<Vec<u8>, Failure
     }
 }
 
-/// Looks for a master that follows a leader, and makes it the session's. Without one, returns what
-/// is wrong.
+/// Looks for a master that has a leader, and switches the session to it. If there is none, returns
+/// the reason.
 fn search(session: &mut Session<'_, '_>) -> Result<Option<Absence>, Failure> {
     let mut masters: Masters = session.view("masters")?;
     let before = (session.target.masters.clone(), session.timeout);
@@ -96,7 +96,7 @@ fn search(session: &mut Session<'_, '_>) -> Result<Option<Absence>, Failure> {
         session.timeout = before.1;
         match answer {
             Ok(view) if view.masters.leader.is_some() => return Ok(None),
-            // From here, the address may be unreachable although the masters reach it.
+            // This client may be unable to reach an address that the masters can reach.
             Err(failure) if failure.code == code::NO_MASTER => {}
             _ => row.master.answers = true,
         }
@@ -107,7 +107,7 @@ fn search(session: &mut Session<'_, '_>) -> Result<Option<Absence>, Failure> {
     Ok(Some(Absence { failure, masters }))
 }
 
-/// Why no master leads, as the master at `address` reports it.
+/// Explains why there is no leader, according to the master at `address`.
 pub async fn absence_at(address: &str) -> String {
     let page = client::get(address, &format!("{API}masters")).await.ok();
     let masters = page.and_then(|page| serde_json::from_slice::<Masters>(&page.body).ok());

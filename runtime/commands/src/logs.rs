@@ -101,7 +101,7 @@ fn containers(session: &mut Session<'_, '_>, instance: &str) -> Option<MatchingT
     let asked = ListRequest::first(&filter, TASKS_MAX);
     let (mut tasks, _) = first::<TaskRow>(session, "tasks", &asked).ok()?;
     let prefix = format!("{instance}_");
-    // The id of an app in a group has a `_` too, but a dot follows it.
+    // The id of an app in a group also contains `_`, but is followed by a dot.
     tasks.retain(|task| (task.task_id.strip_prefix(&prefix)).is_some_and(|own| !own.contains('.')));
     let total = tasks.len();
     (instance.contains('.') && total > 0).then_some(MatchingTasks {
@@ -159,7 +159,7 @@ fn named_exactly(
     if tasks.is_empty() {
         return Ok(None);
     }
-    // Each `tepui execute` is a framework of its own, with a task of the same id.
+    // Each `tepui execute` is a separate framework, and their tasks have the same id.
     if tasks.len() > 1
         && let Some(task) = newest(session, &tasks, total)?
     {
@@ -348,7 +348,7 @@ fn follow(session: &mut Session<'_, '_>, source: &mut Source) -> Result<(), Fail
         if !source.has_more {
             session.around.world.sleep(PAUSE);
         }
-        // The task may not have begun, or a new leader may need a moment.
+        // The task may not have started yet, or a new leader may still be recovering.
         let lines = source.new_lines(session).unwrap_or_else(|failure| {
             complain(session, source, &failure);
             Vec::new()
@@ -360,7 +360,7 @@ fn follow(session: &mut Session<'_, '_>, source: &mut Source) -> Result<(), Fail
         match session.view::<TaskDetail>(&task) {
             Ok(newest) if newest.row.is_live() => {}
             Ok(newest) => {
-                // If it never wrote anything, this fails with the reason.
+                // If the task never wrote anything, the final read fails with the reason.
                 source.task = newest.row;
                 loop {
                     let lines = source.new_lines(session)?;
@@ -406,14 +406,14 @@ fn follow_app(
         let is_same = |source: &Source, task: &TaskRow| {
             source.task.task_id == task.task_id && source.task.framework_id == task.framework_id
         };
-        // Instances that are gone write nothing any more.
+        // Drop the instances that are gone, since they produce no more output.
         sources.retain(|source| tasks.iter().any(|task| is_same(source, task)));
         for task in tasks {
             if !sources.iter().any(|source| is_same(source, &task)) {
                 sources.push(Source::new(task, file));
             }
         }
-        // Lines keep their names when a single instance is left.
+        // Keep the line prefixes even when only one instance is left.
         *names = Names::of(sources).or(*names);
     }
     Ok(())

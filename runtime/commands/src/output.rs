@@ -14,8 +14,7 @@ use tokio::sync::{Notify, watch};
 /// The pause before a file that has not grown is read again.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// If this many attempts in a row to read the output of an ended task fail, the rest of it counts
-/// as lost.
+/// After this many consecutive failures to read a finished task's output, the rest counts as lost.
 const TRIES_MAX: usize = 50;
 
 /// How much of a file is read at a time. A task may write faster than this process reads.
@@ -65,8 +64,8 @@ impl Shown {
         lines
     }
 
-    /// Returns the unfinished line with a line end. Used when the output is over, and for lines
-    /// that are too long.
+    /// Returns the unfinished line, with a newline added. Used at the end of the output, and for
+    /// overlong lines.
     fn end(&mut self, label: &str) -> Vec<u8> {
         let rest = std::mem::take(&mut self.rest);
         if rest.is_empty() {
@@ -205,9 +204,10 @@ async fn round(
         }
         shown.offset += answer.body.len() as u64;
         grown = true;
-        let written = match source.is_labelled {
-            true => show(name, &shown.lines(source.task_id.as_str(), &answer.body)),
-            false => show(name, &answer.body),
+        let written = if source.is_labelled {
+            show(name, &shown.lines(source.task_id.as_str(), &answer.body))
+        } else {
+            show(name, &answer.body)
         };
         written.map_err(CopyError::Write)?;
     }

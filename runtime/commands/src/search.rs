@@ -27,7 +27,7 @@ pub struct Flags {
     pub to: To,
 }
 
-/// The lists of an answer with their items as they were sent.
+/// The lists of a search response, with their items as raw JSON.
 #[derive(Debug, Deserialize)]
 struct Raw<'a> {
     #[serde(borrow)]

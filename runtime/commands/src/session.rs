@@ -77,7 +77,7 @@ impl Session<'_, '_> {
             return Ok(reply.body);
         }
         let mut body = Vec::new();
-        // A broken connection must not hide the status.
+        // Ignore read errors, so that a broken connection does not hide the status.
         let _ = reply.body.by_ref().take(1 << 20).read_to_end(&mut body);
         Err(refused(reply.status, &body, &self.target.masters))
     }
@@ -92,7 +92,7 @@ impl Session<'_, '_> {
         }
     }
 
-    /// The failure of an answer that ended too early.
+    /// The failure for a truncated response.
     pub fn broken(&self, error: &std::io::Error) -> Failure {
         let masters = &self.target.masters;
         Failure::new(
@@ -101,7 +101,7 @@ impl Session<'_, '_> {
         )
     }
 
-    /// Reads a path of the API, as it was sent.
+    /// Reads an API path and returns the raw body.
     pub fn get(&mut self, path: &str) -> Result<Vec<u8>, Failure> {
         self.read(&format!("{API}{path}"), None)
     }
@@ -156,7 +156,7 @@ fn refused(status: u16, body: &[u8], masters: &str) -> Failure {
         _ => code::FAILED,
     };
     let message = match serde_json::from_slice::<Refusal>(body) {
-        // The advice about a form is for people with a browser.
+        // Omit advice about forms, which is meant for browser users.
         Ok(Refusal { error, next }) => match next.as_str() {
             _ if status == 400 => plain(&error).into_owned(),
             "" => plain(&error).into_owned(),

@@ -64,13 +64,13 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
     }
 }
 
-/// Writes an overview. Returns its position in the cluster's history.
+/// Prints an overview. Returns its position in the cluster's history.
 fn show(session: &mut Session<'_, '_>, state: &State, is_json: bool) -> Result<String, Failure> {
     let mut view = state.view.clone();
     attention::complete(session, &mut view, SCHEDULER_TIMEOUT)?;
     merge(&mut view.faults);
     if is_json {
-        // The master may be of a later release, with more fields.
+        // Start from the raw JSON, since a newer master may send more fields.
         let mut json: Map<String, Value> = session.parsed(&state.body)?;
         json.insert("faults".into(), json!(view.faults));
         json.insert("notes".into(), json!(view.notes));
@@ -107,7 +107,7 @@ fn write_overview(session: &mut Session<'_, '_>, view: &Overview) -> Result<(), 
     } else {
         session.say(format_args!("{}", load(view)))?;
     }
-    // Without a leader, the command ends with a failure that says more.
+    // Omit the missing leader here, since the command then fails with a more detailed message.
     let others = view.faults.iter().filter(|fault| fault.id != NO_LEADER);
     let sign = |fault: &Fault| match fault.severity {
         Severity::Critical => ("x", Tone::Bad),
@@ -179,7 +179,7 @@ pub fn load(view: &Overview) -> String {
     text
 }
 
-/// Monitoring tools read only a few thousand bytes.
+/// The maximum length of a problem's text. Monitoring tools read only a few thousand bytes.
 const SENTENCE_MAX: usize = 300;
 
 /// The limit for a problem about data is higher, because its text ends with the commands that fix

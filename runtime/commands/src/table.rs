@@ -6,7 +6,7 @@ use std::io::{self, Write};
 /// The minimum table width. On a narrower terminal, lines wrap instead of being truncated further.
 const COLUMNS_MIN: usize = 80;
 
-/// In a pipe, a longer text is not cut, but it does not make its column wider either.
+/// In a pipe, a cell longer than this is not truncated, but does not widen its column either.
 const ALIGNED_MAX: usize = 60;
 
 /// A column is not made narrower than this to fit into the terminal.
@@ -45,8 +45,8 @@ pub struct Head {
     pub is_number: bool,
 }
 
-/// Writes rows below one another. Keeps its columns as wide as they were, so that a list that comes
-/// in parts stays aligned.
+/// A table writer. Columns never shrink between writes, so that a list printed in parts stays
+/// aligned.
 #[derive(Debug)]
 pub struct Table {
     heads: Vec<Head>,
@@ -143,7 +143,7 @@ impl Table {
                 *last -= 1;
                 continue;
             }
-            // Part of a number would be a wrong number.
+            // Never shrink a numeric column, since a truncated number would be wrong.
             let texts = self
                 .widths
                 .iter_mut()
@@ -159,7 +159,7 @@ impl Table {
 
     fn row(&self, out: &mut dyn Write, cells: &[Cell]) -> io::Result<()> {
         let mut line = String::new();
-        // Spaces are written only before the next text, so that no line ends with them.
+        // Delay the padding until the next cell, so that no line has trailing spaces.
         let mut spaces = 0;
         for ((cell, head), wide) in cells.iter().zip(&self.heads).zip(&self.widths) {
             let text = match self.screen {

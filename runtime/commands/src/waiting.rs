@@ -33,7 +33,7 @@ pub(super) struct Waiting {
     pub(super) instances: u32,
 }
 
-/// Why the name of a resource is probably a mistake, such as `cpu`.
+/// Returns a warning if a resource name looks like a typo, such as `cpu`.
 pub(super) fn misspelt(resources: &Resources) -> Option<String> {
     let names = resources.iter().map(Resource::name);
     let mut mistakes = names.filter_map(|name| {
@@ -76,7 +76,8 @@ fn held_back(why: &[u8]) -> Option<Vec<String>> {
     Some(std::iter::once(sentence).chain(commands).collect())
 }
 
-/// Why no agent has these ports free; `None` if one has. `agents` is what `/slaves` returns.
+/// Explains why no agent has these ports free, or returns `None` if one does. `agents` is the
+/// response of `/slaves`.
 fn without_ports(agents: &[u8], wanted: &Ranges) -> Option<String> {
     let agents: serde_json::Value = serde_json::from_slice(agents).ok()?;
     let ranges = |agent: &serde_json::Value, kind: &str| {

@@ -39,7 +39,7 @@ fn named(session: &mut Session<'_, '_>, name: &str) -> Result<WhyQuestion, Failu
     let count = |session: &mut Session<'_, '_>, list: &str, field: &str| {
         let mut filter = term(field, '=', name);
         if list == "frameworks" {
-            // An ended framework waits for nothing. Its tasks may have the same name.
+            // A finished framework waits for nothing, and one of its tasks may have the same name.
             filter.push_str(" state:live");
         }
         let asked = ListRequest::first(&filter, 1);

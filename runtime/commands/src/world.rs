@@ -31,7 +31,7 @@ impl<'a> Request<'a> {
 /// A master's response, with a streaming body.
 pub struct Reply {
     pub status: u16,
-    /// The rest, read as it arrives. It can be endless.
+    /// The body, read as it arrives. It may never end.
     pub body: Box<dyn Read>,
 }
 
@@ -43,11 +43,11 @@ impl fmt::Debug for Reply {
     }
 }
 
-/// Why no master answered: which ones were asked, and what failed.
+/// No master responded. The message lists each master and its error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unreachable(pub String);
 
-/// Everything outside the process.
+/// The commands' interface to the outside world.
 pub trait World {
     /// Sends a request to one master after another until one answers, and follows redirects to the
     /// leader. `masters` has any of the forms that `--master` takes elsewhere: `host:port`, several

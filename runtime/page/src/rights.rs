@@ -82,8 +82,8 @@ impl Verb {
 /// What a request concerns.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Object {
-    /// The cluster, or any thing of the kind that the verb names. Lists are filtered, and a
-    /// scheduler checks each app of a group itself.
+    /// The cluster, or any object of the kind that the verb applies to. Lists are filtered
+    /// separately, and a scheduler checks each app of a group itself.
     All,
     Task {
         framework_id: String,

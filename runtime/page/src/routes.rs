@@ -187,7 +187,8 @@ fn parts(path: &str) -> Option<Vec<&str>> {
     }
 }
 
-/// The names that a path has where the route has `*`, decoded. `None` if they do not match.
+/// The decoded path segments that match the route's `*`. `None` if the path does not match the
+/// route.
 fn names(route: &Route, parts: &[&str]) -> Option<Vec<String>> {
     // These names can contain slashes, which users do not encode.
     if let ("apps/*" | "roles/*", [list, name @ ..]) = (route.path, parts)

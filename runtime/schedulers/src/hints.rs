@@ -17,7 +17,7 @@ const HEADERS_BYTES_MAX: usize = 2 << 10;
 pub struct Hints(Arc<Mutex<tepui_formats::Hints>>);
 
 impl Hints {
-    /// `text` begins with the name of the app, group or job, and a colon.
+    /// Adds a hint. `text` starts with the name of the app, group or job, and a colon.
     pub fn add(&self, text: &str) {
         self.0.lock().add(text);
     }

@@ -189,7 +189,8 @@ struct InstancePorts<L: Hosted> {
     last_link: Option<JoinHandle<()>>,
     node: Handle<ReplicatedNode<L>>,
     owner: Owner<L>,
-    /// The node answers each request and each barrier exactly once, and bounds their number.
+    /// Pending answers, by id. The node answers each request and barrier exactly once, and bounds
+    /// their number.
     answers: HashMap<u64, Answer<L>>,
     reads: HashMap<u64, Release>,
     refusals: HashMap<u64, (Answer<L>, L::Answer)>,
@@ -247,7 +248,7 @@ impl<L: Hosted> Ports<ReplicatedNode<L>> for InstancePorts<L> {
         let driver = node.driver();
         let describe = |status: &mut Status| {
             status.framework_id = node.framework_id().map(ToString::to_string);
-            // Only the leader's driver has subscribed, and so has the master's own address.
+            // Only the leader's driver is subscribed, so only it has the master's own address.
             let subscribed = if driver.is_subscribed() {
                 driver.master().map(|master| master.address.clone())
             } else {

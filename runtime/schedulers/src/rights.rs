@@ -27,7 +27,7 @@ pub(crate) fn may_launch(
     default: &DefaultUser,
 ) -> Result<(), String> {
     let (command, container) = outline.parts(&[]);
-    // Without a named default, a task runs as root wherever the agent allows that.
+    // Without an explicit default user, a task runs as root wherever the agent allows it.
     let mut launch = launch::of_parts(
         default.name().unwrap_or("root"),
         Some(&command),
@@ -42,7 +42,7 @@ pub(crate) fn may_launch(
     if command.user.is_none()
         && let Some(own) = with_image
     {
-        // Docker Engine runs no executors, so nothing would keep one in its image.
+        // Docker Engine does not run executors, so a custom executor would run outside the image.
         let is_outside = own.kind == ContainerKind::Docker && outline.executor.is_some();
         let reaches_host = is_outside || !launch.host_paths.is_empty();
         launch.users = reaches_host
@@ -50,7 +50,7 @@ pub(crate) fn may_launch(
             .into_iter()
             .collect();
     }
-    // A load balancer trusts that the author of this label may use the secret.
+    // Load balancers assume that the author of this label may use the secret, so check that here.
     let certificates = outline
         .labels
         .iter()

@@ -45,7 +45,7 @@ async fn feed<L: Hosted>(
     let mut logged = String::new();
     loop {
         let pause = match list(master, sent.as_deref()).await {
-            // A master of an earlier release answers at once, and has no stamp.
+            // A master of an earlier release responds immediately, and sends no stamp.
             Ok(list) if sent.as_ref() == Some(&list.stamp) && list.stamp.is_empty() => RETRY,
             Ok(list) if sent.as_ref() == Some(&list.stamp) => Duration::ZERO,
             Ok(List { stamp, secrets, .. }) => {

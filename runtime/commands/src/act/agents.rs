@@ -17,7 +17,7 @@ use tepui_page::act::Act;
 use tepui_page::model::AgentState;
 use tepui_page::view::{AgentDetail, AgentRow};
 
-/// At most this many agents of one host are compared by their ports.
+/// The maximum number of agents on one host that are checked for a port.
 const SAME_HOST: usize = 100;
 
 /// How long `--start-first` waits for replacements, without `--timeout`.
@@ -108,8 +108,7 @@ pub fn named_as_target(session: &mut Session<'_, '_>, name: &str) -> Result<Agen
     }
 }
 
-/// The agents that are not gone, and have this IP as their host name or in their address. Lists
-/// show such a host name with the port.
+/// Returns the agents, except gone ones, whose host name or address is this IP.
 fn at_ip(session: &mut Session<'_, '_>, ip: IpAddr) -> Result<Vec<AgentRow>, Failure> {
     let has_ip = |place: &str| {
         let host = place.rsplit_once(':').map_or("", |(host, _)| host);
@@ -133,7 +132,7 @@ fn at_ip(session: &mut Session<'_, '_>, ip: IpAddr) -> Result<Vec<AgentRow>, Fai
     Ok(found)
 }
 
-/// The only agent that is not gone and has this port on this host, which is a name or an IP.
+/// Returns the only agent, except gone ones, at this host and port. The host is a name or an IP.
 fn at_address(
     session: &mut Session<'_, '_>,
     host: &str,
@@ -195,9 +194,10 @@ pub fn drain(session: &mut Session<'_, '_>, flags: &Drain) -> Result<(), Failure
     };
     let consent = flags.agents.consent;
     let limit = flags.timeout.unwrap_or(MOVES_TIMEOUT);
-    let is_made = match flags.start_first {
-        true => start_first(session, ids(&agents), &act, consent, limit)?,
-        false => change(session, &act, consent)?,
+    let is_made = if flags.start_first {
+        start_first(session, ids(&agents), &act, consent, limit)?
+    } else {
+        change(session, &act, consent)?
     };
     if is_made && flags.wait {
         wait(session, agents, flags.timeout)?;

@@ -67,7 +67,7 @@ const KIND: &Kind<Window> = &Kind {
             Some(until) => age(until.since(window.from)).into(),
             None => "-".into(),
         }),
-        // Frameworks that will not leave in time.
+        // The number of frameworks that will not leave in time.
         number("DECLINED", |window, _| {
             let declined = window.machines.iter().map(|machine| machine.declined);
             declined.sum::<u32>().to_string().into()
@@ -154,7 +154,8 @@ fn machine(
     Ok(machine_of(&agent.hostname, &detail.address))
 }
 
-/// An agent whose host name is an IP is shown with its port, which the plan does not have.
+/// Builds a machine name from an agent. If the agent's host name is an IP, it is displayed with a
+/// port, which the schedule omits.
 fn machine_of(shown: &str, address: &str) -> MachineName {
     let (ip, port) = address.rsplit_once(':').unwrap_or_default();
     let host = shown.strip_suffix(&format!(":{port}"));
@@ -164,7 +165,7 @@ fn machine_of(shown: &str, address: &str) -> MachineName {
     }
 }
 
-/// The schedule without these machines, which must all be in it.
+/// Returns the schedule without these machines. Fails unless all of them are in it.
 fn cancelled(windows: &[Window], machines: &[MachineName]) -> Result<Vec<Planned>, Failure> {
     let planned = || windows.iter().flat_map(|window| window.machines.iter());
     let is_missing = |machine: &&MachineName| !planned().any(|one| name(one) == **machine);

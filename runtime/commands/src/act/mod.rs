@@ -98,7 +98,7 @@ pub fn change(session: &mut Session<'_, '_>, act: &Act, consent: Consent) -> Res
     Ok(true)
 }
 
-/// A question such as `Drain agent-0007?` as a statement: `Would drain agent-0007`.
+/// Turns a question such as `Drain agent-0007?` into `Would drain agent-0007`.
 fn would(question: &str) -> String {
     let question = question.trim_end_matches('?');
     let mut letters = question.chars();
@@ -131,7 +131,7 @@ fn rehearsal(session: &Session<'_, '_>, preview: &Preview) -> String {
     format!("\nRehearse it: {}", command(&words))
 }
 
-/// Asks the user about a change that has no preview. `title` is the question.
+/// Prompts for confirmation of a change that has no preview. `title` is the question.
 pub fn confirm(session: &mut Session<'_, '_>, title: String, yes: bool) -> Result<(), Failure> {
     let preview = Preview {
         title,

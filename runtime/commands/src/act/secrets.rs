@@ -138,7 +138,7 @@ fn value(
         (Some(_), Some(_)) => session.hint(format_args!("The final newline is part of the value.")),
         (None, _) => {}
     }
-    // Most likely, the command before the pipe has failed.
+    // Empty input most likely means that the previous command in the pipe failed.
     if bytes.is_empty() && file.is_none() {
         let text = "the value is empty, so nothing was changed; to store an empty value, add \
                     --file /dev/null";
@@ -147,7 +147,7 @@ fn value(
     Ok(bytes)
 }
 
-/// The length without the line's end, if `bytes` is one whole line of text.
+/// Returns the length without the newline, if `bytes` is exactly one line of text.
 fn single_line(bytes: &[u8]) -> Option<usize> {
     let line = str::from_utf8(bytes).ok()?.strip_suffix('\n')?;
     let line = line.strip_suffix('\r').unwrap_or(line);
@@ -164,7 +164,7 @@ pub fn prompt(session: &mut Session<'_, '_>, name: &str) -> Result<Vec<u8>, Fail
             match key {
                 b'\r' | b'\n' if keys[index..].trim_ascii().is_empty() => return Ok(typed),
                 b'\r' | b'\n' => {
-                    // Otherwise the shell would run the rest of the pasted text.
+                    // Drain the input, or the shell would run the rest of the pasted text.
                     while session.around.world.keys(Duration::from_millis(200)).len() > 1 {}
                     return Err(Failure::usage("the value has several lines: use --file"));
                 }
@@ -233,7 +233,7 @@ fn delete(session: &mut Session<'_, '_>, name: &str, yes: bool) -> Result<(), Fa
     session.say(format_args!("{done}"))
 }
 
-/// For each secret, the apps and jobs that name it and that the caller may see.
+/// For each secret, the apps and jobs that use it and that the caller may see.
 fn users(session: &mut Session<'_, '_>) -> BTreeMap<String, Vec<String>> {
     let apps = rows::<App>(session, "apps")
         .into_iter()
@@ -248,7 +248,8 @@ fn users(session: &mut Session<'_, '_>) -> BTreeMap<String, Vec<String>> {
     users
 }
 
-/// All apps or jobs of all schedulers. Secrets can be managed while a scheduler is down.
+/// Lists the apps or jobs of all schedulers. Failures are only reported, so that secrets can be
+/// managed while a scheduler is down.
 fn rows<R: DeserializeOwned>(session: &mut Session<'_, '_>, list: &str) -> Vec<R> {
     const PAGE: usize = 1000;
     const ROWS_MAX: usize = 1_000_000;

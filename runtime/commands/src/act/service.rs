@@ -31,7 +31,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 /// The delay before the reason for a wait is printed, and the minimum time between two reasons.
 const QUIET: u64 = 5 * SECOND;
 
-/// The leader of one `tepui service`.
+/// A client for the leading instance of one `tepui service`.
 #[derive(Debug)]
 pub struct Service {
     pub framework_id: String,
@@ -73,7 +73,7 @@ impl Service {
         session.parsed(&body)
     }
 
-    /// Sends a request, with `body` unless that is null. Returns the body of a success.
+    /// Sends a request, with `body` unless it is null. Returns the body of a successful response.
     pub fn call(
         &mut self,
         session: &mut Session<'_, '_>,
@@ -203,7 +203,7 @@ pub fn after(session: &Session<'_, '_>, time: Duration) -> Moment {
     Moment(session.now().0.saturating_add(millis))
 }
 
-/// Adds what the user should know or do after a failure.
+/// Appends advice to a failure's message.
 pub fn advised(failure: &Failure, advice: &str) -> Failure {
     let message = format!("{}. {advice}", failure.message.trim_end_matches('.'));
     Failure::new(failure.code, message)
@@ -219,9 +219,10 @@ pub fn consents(
     if !consent.dry_run {
         return agree(session, preview, consent).map(|()| true);
     }
-    let text = match consent.json {
-        true => json_line(&json!(preview).to_string()).into_owned(),
-        false => description(session, preview, &would(&preview.title)),
+    let text = if consent.json {
+        json_line(&json!(preview).to_string()).into_owned()
+    } else {
+        description(session, preview, &would(&preview.title))
     };
     session.say(format_args!("{text}")).map(|()| false)
 }
@@ -236,7 +237,7 @@ pub fn done(session: &mut Session<'_, '_>, consent: Consent, text: &str) -> Resu
     session.say(format_args!("{text}"))
 }
 
-/// An app's id as the scheduler writes it.
+/// Normalizes an app's id to its absolute form.
 pub fn absolute(app: &str) -> String {
     format!("/{}", app.trim_matches('/'))
 }

@@ -56,7 +56,7 @@ struct Line {
     line: AuditLine,
 }
 
-/// By address: the kind of each server, and whether it is known to exist.
+/// The servers to query, by address: each one's kind, and whether it is known to exist.
 type Servers = BTreeMap<String, (Expect, bool)>;
 
 impl Flags {
@@ -152,7 +152,8 @@ impl Flags {
         let masters = masters(session)?;
         let mut servers = Servers::new();
         for leader in schedulers(session) {
-            // Other instances may have led before. They usually run beside the masters.
+            // Previous leaders have log entries too. Guess their addresses, since schedulers
+            // usually run on the masters' hosts.
             let port = leader.rsplit(':').next().unwrap_or_default();
             for (host, _) in masters.iter().filter_map(|one| one.rsplit_once(':')) {
                 let guess = (Expect::Scheduler, false);

@@ -203,9 +203,10 @@ fn describe(status: &Status, session: &Session<'_, '_>) -> String {
         ),
         Mode::Securing => (
             "securing: unauthenticated callers can still do everything",
-            match status.without_identity.is_empty() {
-                true => "give your scripts tokens, then: tepui security enforce",
-                false => "on these hosts: tepui security join --help",
+            if status.without_identity.is_empty() {
+                "give your scripts tokens, then: tepui security enforce"
+            } else {
+                "on these hosts: tepui security join --help"
             },
         ),
         Mode::Secure => ("secure", ""),
@@ -235,9 +236,10 @@ fn describe(status: &Status, session: &Session<'_, '_>) -> String {
 fn progress(status: &Status) -> String {
     let renewed = status.hosts.saturating_sub(status.behind.len());
     let text = format!("{renewed} of {} renewed", counted(status.hosts, "hosts"));
-    match status.behind.is_empty() {
-        true => text,
-        false => format!("{text}; waiting for {}", some_of(&status.behind)),
+    if status.behind.is_empty() {
+        text
+    } else {
+        format!("{text}; waiting for {}", some_of(&status.behind))
     }
 }
 

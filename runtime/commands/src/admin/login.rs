@@ -53,7 +53,7 @@ pub fn run(around: &mut Environment<'_>, flags: &Flags) -> Result<(), Failure> {
     let Some(masters) = &flags.masters else {
         return with(around, &flags.asking.to, |at| flags.link(at));
     };
-    // The error would print a token that was given in place of the masters.
+    // Check this first, since the parse error would print a token given in place of the masters.
     if masters.starts_with(tepui_security::token::PREFIX) {
         let text = "give the masters as the argument, and the token on standard input";
         return Err(Failure::usage(text));

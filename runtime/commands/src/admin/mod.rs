@@ -83,7 +83,7 @@ struct Changing {
 }
 
 impl Asking {
-    /// Writes `value` as JSON, or else `lines`.
+    /// Prints `value` with `--json`, and `lines` otherwise.
     fn show(
         &self,
         session: &mut Session<'_, '_>,

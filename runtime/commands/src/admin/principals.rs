@@ -257,7 +257,8 @@ impl Flags {
         known: Vec<ListedPrincipal>,
         dry_run: bool,
     ) -> Result<(), Failure> {
-        /// The leader hashes each password for a tenth of a second, within the request's time.
+        /// The number of principals per request. The leader takes 0.1 s to hash each password, and
+        /// must finish within the request's timeout.
         const BATCH: usize = 16;
         let known = known.into_iter().map(|one| (one.name, one.rights));
         let imported = files.import(&known.collect());

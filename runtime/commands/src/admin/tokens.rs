@@ -89,7 +89,8 @@ impl Flags {
                 create(session, &self.how, &request)
             }
             Some(Verb::Delete { id }) => {
-                // A whole token must not reach messages and the audit log.
+                // If the user passed a whole token, keep only its id, so that the secret never
+                // reaches messages or the audit log.
                 let id = id.split('_').nth(3).unwrap_or(id).to_owned();
                 self.how.protect(session, format!("Delete token {id}?"))?;
                 let done = format!("Deleted token {id}.");
@@ -125,7 +126,7 @@ impl Flags {
     }
 }
 
-/// Creates a token. Standard output gets only the token or the command, for scripts.
+/// Creates a token. Only the token or the join command goes to standard output, for use in scripts.
 pub(super) fn create(
     session: &mut Session<'_, '_>,
     how: &Changing,

@@ -23,7 +23,7 @@ pub(crate) struct Stored {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Credential {
     pub(crate) token: String,
-    /// A context with one of these masters never falls back to plain HTTP.
+    /// The cluster's masters. A context with one of them never falls back to plain HTTP.
     pub(crate) masters: String,
     /// On the host of `tepui init`, the file in which the agent keeps the list of masters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -100,7 +100,7 @@ pub(crate) fn save_in(
     stored.clusters.insert(token.pin.to_string(), credential);
     stored.write(directory)?;
 
-    // The address of ZooKeeper can have a password, and names are printed.
+    // Strip any password from a ZooKeeper URL, because context names are printed.
     let first = masters
         .rsplit('@')
         .next()

@@ -1,5 +1,5 @@
-//! The masters that have joined a cluster since its context was stored. With them, the context
-//! still works when its own masters were replaced.
+//! Discovers the masters that joined a cluster after its context was stored, so that the context
+//! keeps working when its original masters are replaced.
 
 use super::file::{Credential, Stored};
 use crate::answering;
@@ -36,8 +36,9 @@ pub(crate) fn with(settings: Option<&Path>, masters: &str) -> String {
     all.join(",")
 }
 
-/// Asks the leader for all masters, and stores them. The process must have the cluster's token, so
-/// that only its masters can answer. The command that follows reports what fails.
+/// Fetches the list of masters from the leader, and stores it. The process must already use the
+/// cluster's token, so that only its masters can respond. Errors are ignored, since the command
+/// that follows reports them.
 pub(crate) fn learn(settings: Option<&Path>, masters: &str) -> Option<()> {
     let stored = Stored::read(settings).ok()?;
     let (_, path) = find(&stored, settings, masters).filter(|(own, _)| of_agent(own).is_none())?;
@@ -66,7 +67,7 @@ fn find<'s>(
     settings: Option<&Path>,
     masters: &str,
 ) -> Option<(&'s Credential, PathBuf)> {
-    // ZooKeeper and a file are lists of their own, to which no address can be added.
+    // Addresses cannot be appended to a ZooKeeper URL or a file URL.
     if masters.starts_with("zk://") || masters.starts_with("file://") {
         return None;
     }

@@ -39,8 +39,8 @@ const SECRET_BYTES_MAX: u64 = 1024;
 /// The longest refusal that is shown, in columns.
 const REFUSAL_MAX: usize = 600;
 
-/// Stores a token in the user's `credentials.toml`, with a context for `master` that commands use
-/// from now on. They also ask the masters that an agent lists in `masters_file`.
+/// Stores a token in the user's `credentials.toml`, and makes a context for `master` the current
+/// one. Commands also try the masters that an agent lists in `masters_file`.
 ///
 /// # Errors
 /// If `token` is invalid, or the files cannot be written.
@@ -66,16 +66,17 @@ pub(crate) fn choose(
         return install(token, &target.masters);
     }
     let stored = match Stored::read(settings) {
-        // --master needs no settings, and a script may run with the HOME of another user.
+        // Ignore the error: --master needs no settings, and a script may run with another user's
+        // HOME.
         Err(_) if target.name.is_none() => return Ok(()),
         stored => stored?,
     };
-    // No probe: an impostor could answer as an insecure cluster, and then receive secrets.
+    // Do not probe: an impostor could claim to be an insecure cluster, and then receive secrets.
     if target.name.is_some()
         && let Some((_, own)) = stored.of(&target.masters)
     {
         install(parse(&own.token, "the stored token")?, &target.masters)?;
-        // The shell's completion has no time for this.
+        // Skip this for shell completion, which has a much shorter timeout.
         if timeout >= PROBE_TIMEOUT {
             later::learn(settings, &target.masters);
         }
@@ -93,7 +94,7 @@ pub(crate) fn probe(
 ) -> Result<Option<Token>, Failure> {
     let all = stored.clusters.values();
     let tokens: Vec<Token> = all.filter_map(|one| one.token.parse().ok()).collect();
-    // The first request reports an invalid address, and servers that do not answer.
+    // Ignore an invalid address or unresponsive servers here. The first request reports them.
     let (false, Ok(servers)) = (tokens.is_empty(), servers.parse()) else {
         return Ok(None);
     };
@@ -106,7 +107,7 @@ async fn fitting(mut tokens: Vec<Token>, masters: &Masters) -> Option<Token> {
     let first = masters.target(masters.addresses().first()?.clone());
     let address = first.find().await.ok()?;
     let health = format!("http://{address}/health");
-    // That fails for an address that was written with https://.
+    // The plain HTTP request fails if the address was given with https://.
     if let Ok(answer) = client::follow(&health, None).await {
         let pin = answer.headers().get(AUTHORITY)?;
         if let Some(at) = tokens.iter().position(|one| *pin == one.pin.to_string()) {
@@ -132,8 +133,8 @@ pub(crate) fn given(token_file: Option<&Path>) -> Result<Option<Token>, Failure>
     text.map(|text| parse(&text, VARIABLE)).transpose()
 }
 
-/// The first line of a file. `flag` is for messages, which omit the path: it may be a token that
-/// was given by mistake.
+/// Reads the first line of a file. Errors mention `flag` rather than the path, which could be a
+/// token passed by mistake.
 pub(crate) fn secret_in(path: &Path, flag: &str) -> Result<String, Failure> {
     first_line(std::fs::File::open(path), flag)
 }
@@ -203,7 +204,7 @@ pub fn refusal(address: &str, status: u16, body: &[u8]) -> Option<cli::Failure> 
             "{address} refuses your token: {text}\nTo use another one, set {VARIABLE} or run: \
              {login}"
         ),
-        // The server's own advice is for other clients.
+        // Replace the server's advice, which is meant for other clients.
         401 if text.contains("is secure") => format!(
             "{address} is a secure cluster, and you have no token for it. Get one from an \
              administrator (`tepui token create`). Then set {VARIABLE}, or run: {login}"
@@ -230,13 +231,13 @@ pub(crate) async fn checked(masters: Masters) -> Result<Masters, cli::Failure> {
     refused.ok().flatten().map_or(Ok(masters), Err)
 }
 
-/// Runs `work` to its end, on a thread of its own, because the caller may be inside a runtime.
+/// Runs `work` to completion on a new thread, because the caller may already be inside a runtime.
 pub(crate) fn wait<T: Send>(work: impl Future<Output = T> + Send) -> Result<T, Failure> {
     let run = || {
         let mut builder = tokio::runtime::Builder::new_current_thread();
         let runtime = builder.enable_all().build()?;
         let result = runtime.block_on(work);
-        // A look-up of a name may still block a thread.
+        // Do not wait for a DNS lookup that may still be blocking a thread.
         runtime.shutdown_background();
         std::io::Result::Ok(result)
     };

@@ -52,10 +52,10 @@ impl Agent {
         self.check(response).await
     }
 
-    /// Sends the records of an input stream. Returns when the agent has answered.
+    /// Streams input records to the agent, and returns when it responds.
     ///
     /// # Errors
-    /// When the agent refuses, or the connection breaks.
+    /// If the agent refuses, or the connection breaks.
     pub(super) async fn attach_input(&self, records: mpsc::Receiver<Bytes>) -> Result<(), String> {
         let headers = [
             ("Content-Type", RECORDIO),
@@ -133,7 +133,7 @@ impl Agent {
     {
         let stream = tepui_http::secure::connect(&self.0, &client::Expect::Agent).await;
         let stream = stream.map_err(|error| self.failed(&error))?;
-        // Without this setting, a lost host is only noticed later.
+        // If this fails, a lost host merely takes longer to detect.
         let _ = TcpTimeouts::HTTP.apply(stream.tcp());
         let link = Link::over(stream, &self.0).await;
         let link = link.map_err(|error| self.failed(&error))?;

@@ -7,7 +7,7 @@ use tepui_mesos::v1::ContainerId;
 use tepui_node::net::find::Masters;
 use tepui_page::encoded;
 
-/// How many tasks are listed when several fit.
+/// The maximum number of tasks listed for an ambiguous name.
 const LISTED_MAX: usize = 10;
 
 /// The states of tasks that have not ended.

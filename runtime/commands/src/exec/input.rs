@@ -18,24 +18,23 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::interval;
 
-/// How many pieces of input may wait for the agent.
+/// The maximum number of input chunks queued for the agent.
 const PIECES_MAX: usize = 8;
 
-/// The longest piece.
+/// The maximum size of an input chunk.
 const PIECE_BYTES: usize = 16 << 10;
 
 /// The interval of heartbeats. Without them, a connection might be closed while the user types
 /// nothing.
 const HEARTBEAT: Duration = Duration::from_secs(30);
 
-/// What ctrl-D types. It ends the input of a program that has a terminal.
+/// The byte that Ctrl-D sends. It ends the input of a program that has a terminal.
 const END_OF_INPUT: u8 = 4;
 
-/// Sends all input to a program. Returns when the agent takes no more: at the end of the input, or
-/// of the program.
+/// Sends all input to a program. Returns when the input ends or the program exits.
 ///
 /// # Errors
-/// When the agent refuses, or the connection breaks.
+/// If the agent refuses, or the connection breaks.
 pub(super) async fn send(
     agent: Agent,
     container_id: ContainerId,
@@ -61,16 +60,16 @@ pub(super) async fn send(
     }
 }
 
-/// Sends records until the input has ended, or the request.
+/// Sends records until the input ends or the request finishes.
 async fn feed(records: &mpsc::Sender<Bytes>, has_terminal: bool) {
     let mut input = Some(read_input());
     let mut heartbeat = interval(HEARTBEAT);
-    // Without this signal, the program only sees the first size.
+    // If the signal cannot be caught, the program only sees the initial size.
     let mut resized = signal(SignalKind::window_change()).ok();
     if !has_terminal {
         resized = None;
     }
-    // A program at a terminal gets the end of its input only at the beginning of a line.
+    // On a terminal, Ctrl-D only signals end of input at the start of a line.
     let mut is_line_over = true;
     loop {
         let message = tokio::select! {

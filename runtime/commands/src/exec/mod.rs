@@ -46,8 +46,8 @@ const PIPE_CLOSED: u8 = 141;
 /// How long the agent may send nothing. It sends heartbeats every 30 s.
 const SILENCE_MAX: Duration = Duration::from_secs(120);
 
-/// How long the output may continue after the connection for the input broke. It normally breaks
-/// because the program ends.
+/// How long to keep reading output after the input connection breaks, which normally means that the
+/// program exited.
 const LAST_OUTPUT: Duration = Duration::from_secs(5);
 
 /// The longest record of output that is read.
@@ -127,7 +127,7 @@ async fn serve(flags: &Flags, masters: &Masters) -> Result<ExitCode, Failure> {
         // The agent kills a program when its client disconnects.
         signal = signals.next() => return Ok(exit_code(signal)),
     };
-    // Without a terminal of its own, this process still passes on what it reads.
+    // If this process has no terminal, it still forwards its input.
     let raw = has_terminal.then(Raw::begin).and_then(Result::ok);
     let shown = follow(&agent, &container_id, output, has_terminal, signals).await;
     drop(raw);
@@ -152,7 +152,7 @@ impl Flags {
             arguments.splice(0..0, start);
         }
         let mut variables = self.env.clone();
-        // Programs must know what the user's terminal can do.
+        // Pass on TERM, so that the program knows the terminal's capabilities.
         if has_terminal && let Ok(kind) = std::env::var("TERM") {
             variables.insert(0, (String::from("TERM"), kind));
         }
@@ -220,8 +220,8 @@ async fn follow(
                 }
             }
             signal = signals.next() => {
-                // At a terminal, the keys that make signals reach the program directly. So this
-                // signal means that the terminal is gone, or that this process must end.
+                // With a terminal, keys such as Ctrl-C go directly to the program. A signal
+                // therefore means that the terminal has closed, or that this process must exit.
                 if has_terminal || is_signalled || signal == signals::HANGUP {
                     return Ok(Shown::Interrupted(signal));
                 }
@@ -271,8 +271,8 @@ async fn copy(mut output: Incoming) -> Result<(), Failure> {
     }
 }
 
-/// The exit code that a shell would report. `status` is as `waitpid` reports it: a signal stands
-/// for itself.
+/// Converts a `waitpid` status, or a bare signal number, to the exit code that a shell would
+/// report.
 fn exit_code(status: i32) -> ExitCode {
     let code = status >> 8 & 0xff;
     let signal = status & 0x7f;

@@ -8,20 +8,20 @@ use rustix::termios::{
 use std::io;
 use tepui_mesos::v1::tty_info::WindowSize;
 
-/// Whether both the input and the output are a terminal. If only one is, the other may be a file,
-/// which a terminal would change: it adds a carriage return to each line.
+/// Whether both standard input and output are terminals. If only one is, the other may be a file,
+/// which a terminal would corrupt by adding carriage returns.
 pub(super) fn is_present() -> bool {
     isatty(stdin()) && isatty(stdout())
 }
 
-/// Whether the standard input is a terminal that a shell has given to another job. The kernel stops
-/// a job that reads it then.
+/// Whether standard input is a terminal that belongs to another foreground job. The kernel stops a
+/// background job that reads from it.
 pub(super) fn is_used_elsewhere() -> bool {
     let foreground = tcgetpgrp(stdin());
     foreground.is_ok_and(|foreground| foreground != getpgrp())
 }
 
-/// The size of the terminal; `None` if neither the input nor the output is one.
+/// The size of the terminal, or `None` if neither standard input nor output is a terminal.
 pub(super) fn size() -> Option<WindowSize> {
     let size = tcgetwinsize(stdout()).or_else(|_| tcgetwinsize(stdin()));
     let size = size
@@ -33,7 +33,8 @@ pub(super) fn size() -> Option<WindowSize> {
     })
 }
 
-/// Passes all keys on, also ctrl-C and ctrl-Z. Dropping the value restores the terminal.
+/// Raw mode, in which all keys are forwarded, including Ctrl-C and Ctrl-Z. Dropping the value
+/// restores the terminal.
 #[derive(Debug)]
 pub(crate) struct Raw(Termios);
 

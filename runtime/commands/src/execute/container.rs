@@ -65,7 +65,7 @@ impl ContainerFlags {
             .enumerate()
             .map(|(index, name)| NetworkInfo {
                 name: Some((*name).to_owned()),
-                // Docker Engine has a list of its own.
+                // Docker Engine takes its port mappings in a separate field.
                 port_mappings: match index == 0 && !is_docker {
                     true => self.publish.clone(),
                     false => Vec::new(),
@@ -78,11 +78,12 @@ impl ContainerFlags {
             network_infos: joined.collect(),
             ..ContainerInfo::default()
         };
-        match is_docker {
-            true => self.describe_docker(&mut container, &networks),
-            false => container.mesos = self.docker_image.as_deref().map(own_image),
+        if is_docker {
+            self.describe_docker(&mut container, &networks)
+        } else {
+            container.mesos = self.docker_image.as_deref().map(own_image)
         }
-        // The master and the agent know the ids. Fields that the format requires may be empty.
+        // The master and agent already have the ids, so the required fields can stay empty.
         let described = TaskInfo {
             name: Some(String::new()),
             task_id: Some(TaskId {
@@ -121,7 +122,7 @@ impl ContainerFlags {
         }));
     }
 
-    /// The networks that the container joins. None stands for the host's.
+    /// The networks that the container joins. Empty means the host's network.
     fn joined(&self) -> Vec<&str> {
         let names: Vec<&str> = self
             .networks
@@ -154,7 +155,7 @@ impl ContainerFlags {
     }
 }
 
-/// An image that the agent runs itself.
+/// An image for the agent's built-in containerizer.
 fn own_image(name: &str) -> Box<MesosInfo> {
     let docker = image::Docker {
         name: Some(name.to_owned()),

@@ -126,7 +126,7 @@ impl Terms {
     }
 }
 
-/// A term for this value. Quotes cannot be part of a filter, and are left out.
+/// Builds a filter term for this value. Quotes are dropped, because filters cannot contain them.
 pub fn term(field: &str, sign: char, value: &str) -> String {
     format!("{field}{sign}\"{}\"", value.replace('"', ""))
 }
@@ -148,7 +148,7 @@ enum Sign {
 }
 
 impl Count {
-    /// Whether `total` matches are as wanted.
+    /// Whether `total` matches satisfy the count.
     pub fn holds(self, total: usize) -> bool {
         match self.sign {
             Sign::Equal => total == self.number,

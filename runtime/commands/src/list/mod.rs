@@ -18,7 +18,7 @@ use tepui_page::query::LIMIT_MAX;
 use tepui_page::time::{DAY, Moment};
 use tepui_page::view::Overview;
 
-/// How many rows a terminal shows, unless the user asks for another number.
+/// The default number of rows on a terminal.
 const ROWS: usize = 100;
 
 /// The longest name that a terminal shows in a list of names.
@@ -76,11 +76,11 @@ pub struct Kind<R: 'static> {
     /// The plural noun for messages, as in `No tasks`.
     pub things: &'static str,
     pub columns: &'static [Column<R>],
-    /// What other commands take as the row's name.
+    /// Returns the row's name, as other commands accept it.
     pub name: fn(&R) -> &str,
 }
 
-/// One page of a list, with its items as they were sent.
+/// One page of a list, with its items as raw JSON.
 #[derive(Debug, Deserialize)]
 pub struct Page<'a> {
     #[serde(borrow)]
@@ -226,7 +226,7 @@ pub fn write_rows<R: DeserializeOwned>(
     Writer::new(kind, format, session).write_rows(session, rows)
 }
 
-/// Writes a list as its flags ask: now, when a condition holds, or repeatedly.
+/// Prints a list once, when `--until` is met, or on every change, according to its flags.
 pub fn list<R: DeserializeOwned>(
     session: &mut Session<'_, '_>,
     kind: &Kind<R>,
@@ -273,7 +273,7 @@ fn once<R: DeserializeOwned>(
         shown += items.len();
         left -= items.len();
         if shown == 0 {
-            // A master without a leader may have nothing to list.
+            // The list may be empty only because this master has no leader.
             if leader::check(session)? {
                 return once(session, kind, listing, filter);
             }
@@ -309,7 +309,7 @@ fn explain_none<R>(
     if things != "tasks" {
         return Ok(());
     }
-    // A new leader learns of live tasks from their agents, but not of those that ended before.
+    // A new leader learns about running tasks from their agents, but not about finished ones.
     let view: Overview = session.view("overview")?;
     let since = view.masters.since;
     let now = session.now();

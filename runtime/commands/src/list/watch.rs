@@ -12,7 +12,7 @@ use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use tepui_page::query::LIMIT_MAX;
 
-/// Waits until as many rows match as the condition asks.
+/// Waits until the number of matching rows satisfies the condition.
 pub fn wait<R: DeserializeOwned>(
     session: &mut Session<'_, '_>,
     kind: &Kind<R>,

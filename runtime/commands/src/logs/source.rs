@@ -1,4 +1,4 @@
-//! Reads a file of a task in parts, and splits it into lines.
+//! Reads a task's file in chunks, and splits it into lines.
 
 use crate::failure::Failure;
 use crate::files::explained;
@@ -28,7 +28,8 @@ pub struct Source {
     pub rest: String,
     /// Whether the file is longer than what was read of it.
     pub has_more: bool,
-    /// How many bytes before the lines that were read last are no longer kept.
+    /// How many bytes were skipped before the latest lines, because the agent had already deleted
+    /// them.
     pub missed: u64,
     /// Whether an error was shown already.
     pub has_failed: bool,
@@ -81,7 +82,7 @@ impl Source {
         }
         let mut all = self.lines(&text);
         if all.len() > lines || begin > self.missed {
-            // The deleted output was not asked for.
+            // Deleted output before the requested lines does not count as missed.
             self.missed = 0;
         }
         if begin > 0 && !all.is_empty() {
@@ -94,7 +95,7 @@ impl Source {
         Ok(all.split_off(all.len().saturating_sub(lines)))
     }
 
-    /// Reads what was written since the last call: at most one part.
+    /// Reads at most one chunk of the output written since the last call.
     pub fn new_lines(&mut self, session: &mut Session<'_, '_>) -> Result<Vec<String>, Failure> {
         let part = format!("{}&offset={}&length={PART}", self.path, self.offset);
         self.has_more = false;

@@ -8,7 +8,7 @@ pub fn count(number: u64) -> String {
     text::separated(&number.to_string())
 }
 
-/// Things with their number: `1 task`, `3 tasks`. `things` is the plural, which ends with an s.
+/// Formats a count with its noun: `1 task`, `3 tasks`. `things` is the plural, ending in `s`.
 pub fn counted(number: usize, things: &str) -> String {
     text::counted(number, things.strip_suffix('s').unwrap_or(things))
 }
@@ -26,7 +26,7 @@ pub fn bytes(size: u64) -> String {
     short(&text::bytes(size))
 }
 
-/// `1.5G` for `1.5 GiB`.
+/// Abbreviates a size, such as `1.5 GiB` to `1.5G`.
 fn short(size: &str) -> String {
     size.replace([' ', 'i', 'B'], "")
 }

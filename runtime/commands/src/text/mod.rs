@@ -52,7 +52,7 @@ pub fn json_line(json: &str) -> Cow<'_, str> {
     Cow::Owned(line)
 }
 
-/// How many columns of a terminal a text needs.
+/// The width of `text` in terminal columns.
 pub fn width(text: &str) -> usize {
     text.chars().map(|c| c.width().unwrap_or(0)).sum()
 }

@@ -24,7 +24,7 @@ pub fn day_clock(at: Moment, now: Moment) -> String {
         return at.clock();
     }
     let date = at.near(now);
-    // A date of another year has no time of day yet.
+    // The date of another year is formatted without a time, so there is none to replace.
     let date = date
         .split_once(':')
         .map_or(&*date, |(day, _)| &day[..day.len() - 3]);

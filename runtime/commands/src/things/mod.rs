@@ -33,10 +33,11 @@ fn asks_for_one<'a>(words: &'a [String], listing: &Listing) -> Option<&'a str> {
     }
 }
 
-/// The one thing that a word names. `None` if the word is a filter for several.
+/// Returns the single object that an argument names, or `None` if the argument is a filter for
+/// several.
 ///
 /// # Errors
-/// If nothing at all matches a plain word.
+/// If a plain word matches nothing.
 fn named<R: DeserializeOwned>(
     session: &mut Session<'_, '_>,
     finder: &Finder<R>,
@@ -163,7 +164,7 @@ pub fn write_json(session: &mut Session<'_, '_>, body: &[u8]) -> Result<(), Fail
     session.say(format_args!("{}", json_line(text.trim())))
 }
 
-/// An agent's state as its filter names it.
+/// An agent's state, as spelled in filters.
 pub fn agent_state(state: AgentState) -> Cell {
     let tone = match state {
         AgentState::InUse => Tone::Plain,

@@ -48,14 +48,14 @@ pub const KIND: &Kind<RoleRow> = &Kind {
     name: |row| &row.role.name,
 };
 
-/// CPUs in use, marked if the quota allows no more.
+/// The role's CPUs in use, highlighted if it has reached its limit.
 fn has(row: &RoleRow) -> Cell {
     let has = row.role.consumed.cpus;
     let is_full = row.role.limit.cpus.is_some_and(|most| milli(most) <= has);
     Cell::new(cpus(has), if is_full { Tone::Warning } else { Tone::Plain })
 }
 
-/// What a quota guarantees, in a few words.
+/// Summarizes a quota's guarantee.
 pub fn sure(guarantee: &Amounts) -> String {
     if guarantee.is_zero() {
         "-".to_string()
@@ -64,10 +64,10 @@ pub fn sure(guarantee: &Amounts) -> String {
     }
 }
 
-/// What a quota allows, in a few words.
+/// Summarizes a quota's limit.
 pub fn most(limit: &Limit) -> String {
     let mut parts = Vec::new();
-    // A limit of zero is a limit: it has to be shown.
+    // Show a limit of zero too, since it is a real limit.
     let units = [(limit.cpus, "CPU"), (limit.gpus, "GPU")];
     for (amount, unit) in units {
         parts.extend(amount.map(|amount| tepui_page::text::counted(cpus(milli(amount)), unit)));

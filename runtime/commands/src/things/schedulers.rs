@@ -41,7 +41,7 @@ impl Scheduler {
         format!("framework={}", encoded(name))
     }
 
-    /// A command about one app or job of this scheduler.
+    /// Formats a `tepui` command for one app or job of this scheduler.
     pub fn command(&self, verb: &str, name: &str) -> String {
         let flag = self.framework.iter().flat_map(|own| ["--framework", own]);
         command(&Vec::from_iter([verb, name].into_iter().chain(flag)))
@@ -87,7 +87,7 @@ pub struct Jobs {
     pub of: Scheduler,
 }
 
-/// What to show of apps or of jobs.
+/// Which apps or jobs to show, and in which format.
 struct Selection<'a> {
     list: &'static str,
     name: &'a str,
@@ -194,7 +194,7 @@ fn name_others(session: &mut Session<'_, '_>, asked: &Selection<'_>, others: &[(
     }
 }
 
-/// The app or job with this name, of the default scheduler or else of another one.
+/// Finds an app or job by name, trying the default scheduler first.
 fn find<D: DeserializeOwned>(session: &mut Session<'_, '_>, list: &str, name: &str) -> Option<D> {
     let mut of = Scheduler::default();
     match session.view(&of.path(list, name)) {
@@ -238,7 +238,7 @@ fn state(word: &str) -> Cell {
     Cell::new(word, tone)
 }
 
-/// In thousandths, as the master counts CPUs and MiB.
+/// Converts CPUs or MiB to thousandths, the master's unit.
 fn milli(amount: f64) -> i64 {
     (amount.clamp(0.0, 1e12) * 1e3).round() as i64
 }
@@ -395,8 +395,8 @@ fn job_facts(session: &Session<'_, '_>, view: &JobDetail) -> Facts {
     facts
 }
 
-/// Answers `tepui why` for an app or a job, in its scheduler's words. Returns false if no scheduler
-/// has this name, or none answers.
+/// Handles `tepui why` for an app or job, using its scheduler's reasons. Returns false if no
+/// responding scheduler has this name.
 pub fn why(session: &mut Session<'_, '_>, name: &str, json: bool) -> Result<bool, Failure> {
     let now = session.now();
     let mut sentences: Vec<String> = Vec::new();

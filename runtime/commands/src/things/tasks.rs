@@ -99,7 +99,7 @@ pub const FINDER: &Finder<TaskRow> = &Finder {
     over: "does not run any more",
 };
 
-/// A task's state as its filter names it.
+/// A task's state, as spelled in filters.
 pub fn state(state: TaskState) -> Cell {
     let tone = match state.family() {
         Family::Running => Tone::Plain,
@@ -141,12 +141,12 @@ impl Flags {
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
     let words = words(session, FINDER, &flags.words)?;
     let terms = flags.terms(&words);
-    // With more than the name, the user asks for a list.
+    // Any argument besides the name means that the user wants a list.
     let one = asks_for_one(&flags.words, &flags.listing);
     if let Some(word) = one.filter(|word| terms.text() == *word) {
         let mut task = named(session, FINDER, word);
         let is_unknown = match &task {
-            // With its colons, the id of a job's task is taken for a term of a filter.
+            // The id of a job's task contains colons, so it was mistaken for a filter term.
             Ok(task) => task.is_none() && word.starts_with("ct:"),
             Err(failure) => failure.code == code::MISSING,
         };
@@ -183,7 +183,8 @@ pub fn one(
         }
     };
     let mut found = search(session)?;
-    // `cart.10` must not stand in for a `cart.1` that only its agent still has.
+    // Require an exact match: `cart.10` must not be chosen for a `cart.1` that only its agent still
+    // has.
     let is_whole = |task: &TaskRow| (FINDER.names)(task).contains(&name);
     let is_sure = match &found {
         Lookup::Nothing => false,
@@ -215,8 +216,8 @@ pub fn one(
     Err(ambiguous(session, name, (&rows, total)))
 }
 
-/// The live task that a change is about, by its whole id, its name or its application. A framework
-/// tells apart tasks with the same id, as for [`one`].
+/// Resolves the running task to change, by its full id, name or app. A framework distinguishes
+/// tasks with the same id, as for [`one`].
 pub fn exactly_one(
     session: &mut Session<'_, '_>,
     name: &str,
@@ -353,8 +354,8 @@ pub fn show(session: &mut Session<'_, '_>, task: &TaskRow, is_json: bool) -> Res
     };
     let logs = tepui_page::view::arguments("logs", &row.task_id, flags);
     facts.add("output", command(&logs));
-    // Mesos adds statistics to some messages. They must not push the rest off the screen.
-    // The row has only the first line of the message.
+    // The row has only the message's first line, so take the full message from the statuses. Mesos
+    // appends statistics to some messages, which must not push the rest off the screen.
     let mut statuses = detail.statuses.iter().rev();
     let rest = statuses.find_map(|status| {
         let (first, rest) = status.message.split_once('\n')?;

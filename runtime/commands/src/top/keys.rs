@@ -1,6 +1,6 @@
 //! Keys, from the bytes that terminals send.
 
-/// What a key asks for.
+/// A key press.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Key {
     Letter(char),
@@ -16,7 +16,7 @@ pub enum Key {
     Interrupt,
 }
 
-/// The keys in what a terminal sent at once. Sequences of keys without a use here are left out.
+/// Parses the keys in one read from the terminal. Unused escape sequences are skipped.
 pub fn keys(bytes: &[u8]) -> Vec<Key> {
     let text = String::from_utf8_lossy(bytes);
     let mut keys = Vec::new();

@@ -141,7 +141,7 @@ impl Top {
         Ok(())
     }
 
-    /// How many rows of a list fit: all lines but the head, the titles, and two at the bottom.
+    /// How many rows fit on the screen, after the header, the column titles and two footer lines.
     fn room(&self) -> usize {
         let others = self.head.len() + 4;
         self.screen.rows.saturating_sub(others).max(1)
@@ -268,7 +268,7 @@ impl Top {
         }
     }
 
-    /// Moves the chosen row, or the text that covers the list.
+    /// Moves the selection, or scrolls the detail view.
     fn go(&mut self, by: isize) {
         match &mut self.page {
             Some((page, from)) => {
@@ -304,7 +304,7 @@ fn bare(line: &str) -> String {
     text
 }
 
-/// A line that fits. Only one that is too long loses its colours.
+/// Truncates a line to the screen's width. Only a truncated line loses its colours.
 fn short(line: &str, columns: usize) -> String {
     let text = bare(line);
     match cut(&text, columns) {

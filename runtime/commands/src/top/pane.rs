@@ -9,13 +9,13 @@ use crate::world::Environment;
 use serde::de::DeserializeOwned;
 use tepui_page::view::TaskRow;
 
-/// How many rows are read. More are found with a filter.
+/// The maximum number of rows loaded. Use a filter to find others.
 const ROWS: usize = 500;
 
 /// Prints the details of a row.
 type Open<R> = fn(&mut Session<'_, '_>, &R) -> Result<(), Failure>;
 
-/// A list that can be moved through.
+/// A scrollable list.
 pub trait Pane {
     fn things(&self) -> &'static str;
 
@@ -25,7 +25,7 @@ pub trait Pane {
     /// The number of rows loaded, and the total in the cluster.
     fn counts(&self) -> (usize, usize);
 
-    /// The titles, and a line for each row from `from` on.
+    /// Renders the column titles and the rows, starting at `from`.
     fn lines(
         &self,
         session: &mut Session<'_, '_>,
@@ -127,7 +127,7 @@ fn rows<R: DeserializeOwned + Clone>(kind: &'static Kind<R>, open: Open<R>) -> R
     }
 }
 
-/// The end of a task's output, or of its errors if it failed.
+/// The end of a task's stdout, or of its stderr if it failed.
 fn output(session: &mut Session<'_, '_>, task: &TaskRow) -> Result<(), Failure> {
     let has_failed = task.state.names().contains(&"bad");
     let file = if has_failed { "stderr" } else { "stdout" };

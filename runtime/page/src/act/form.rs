@@ -116,7 +116,8 @@ fn number(field: &str, text: &str) -> Result<Option<f64>, String> {
     }
 }
 
-/// Memory and disk are in MiB. A form without any amount keeps the quota that the role has.
+/// Parses a quota form. Memory and disk are in MiB. A form without any amount keeps the role's
+/// current quota.
 fn quota(form: &Parameters, role: String, cluster: &Cluster) -> Result<Act, String> {
     if !form.iter().any(|(name, _)| name.starts_with("guarantee-")) {
         let now = cluster.roles().get(&*role);

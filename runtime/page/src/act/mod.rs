@@ -139,7 +139,7 @@ impl Act {
     #[must_use]
     pub fn objects(&self) -> Vec<Object> {
         let named = self.named();
-        // A schedule without machines is a change too: it cancels all maintenance.
+        // An empty schedule still needs the permission, since it cancels all maintenance.
         if named.is_empty() {
             vec![Object::All]
         } else {

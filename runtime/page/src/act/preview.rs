@@ -115,7 +115,7 @@ pub(crate) fn preview(act: &Act, cluster: &Cluster) -> Result<Preview, String> {
     };
     (&preview.title, about).hash(&mut hasher);
     match act {
-        // These replace settings that others may have changed meanwhile.
+        // These changes overwrite settings that another user may have changed since the preview.
         Act::Quota { role, .. } | Act::Weight { role, .. } => {
             let role = cluster.roles().get(&**role);
             let now = role.map(|role| (role.guarantee, role.limit, role.weight));

@@ -33,7 +33,7 @@ pub struct Context<'a> {
     pub request: &'a Request<'a>,
     /// The query parameters, followed by the form fields.
     pub parameters: Parameters,
-    /// The variable parts of the path, decoded.
+    /// The path parameters, decoded.
     names: Vec<String>,
     /// Whether the client gets JSON instead of a page.
     pub is_json: bool,

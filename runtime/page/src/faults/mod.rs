@@ -117,7 +117,7 @@ pub struct Fault {
 }
 
 impl Fault {
-    /// A warning about one thing. The first word of `command` is also the name of its page.
+    /// Builds a warning about one object. The first word of `command` is also the name of its page.
     #[must_use]
     pub fn warning(id: &str, text: &str, command: &[&str]) -> Fault {
         Fault {
@@ -125,7 +125,7 @@ impl Fault {
             severity: Severity::Warning,
             count: 1,
             since: None,
-            // A name with a line break must not cut the sentence short.
+            // Replace newlines first, so that a name containing one cannot truncate the sentence.
             text: shortened(&text.replace(['\n', '\r'], " "), TEXT_BYTES_MAX),
             page: link::to(&command[..1]).0,
             command: command.iter().map(ToString::to_string).collect(),
@@ -151,7 +151,7 @@ impl Fault {
     }
 }
 
-/// Collects the faults of one condition.
+/// Collects the problems of one condition.
 pub(crate) struct Finder {
     condition: Condition,
     found: Vec<Fault>,

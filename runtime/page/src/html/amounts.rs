@@ -45,7 +45,7 @@ pub fn percent(part: impl Plain<i64>, total: impl Plain<i64>) -> Safe<String> {
     unbroken(&share.replace('<', "&lt; "))
 }
 
-/// Keeps a number and its unit in one line.
+/// Prevents a line break between a number and its unit.
 fn unbroken(amount: &str) -> Safe<String> {
     Safe(amount.replace(' ', "\u{a0}"))
 }

@@ -13,7 +13,7 @@ pub use sign::sign;
 pub use status::status;
 pub use when::{ago, away, exact, moment, since};
 
-/// A small value, or a reference to one: templates pass both.
+/// A `Copy` value or a reference to one, since templates pass both.
 pub trait Plain<T> {
     fn plain(self) -> T;
 }

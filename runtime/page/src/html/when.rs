@@ -3,7 +3,7 @@ use crate::time::{DAY, Moment, span};
 use askama::filters::Safe;
 use std::fmt;
 
-/// How long ago something happened. The script shows the exact time in the reader's zone on focus.
+/// A relative time. On focus, a script shows the exact time in the user's time zone.
 #[derive(Clone, Copy, Debug)]
 pub struct When {
     at: Moment,

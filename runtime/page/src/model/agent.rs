@@ -26,10 +26,10 @@ pub enum AgentState {
     Deactivated,
     /// Its machine is down for maintenance.
     Down,
-    /// The connection is broken, or a ping was missed. It may return within the time that pings
-    /// allow.
+    /// The connection broke, or a ping was missed. The agent can still return before the ping
+    /// timeout.
     Disconnected,
-    /// In the registry, but not back since the last election.
+    /// In the registry, but has not reregistered since the last election.
     Missing,
     Unreachable,
     /// Marked gone by an operator. It can never return.
@@ -147,7 +147,7 @@ pub struct Agent {
     pub drain_ends_at: Option<Moment>,
 }
 
-/// The host of an agent, without the port that is shown if it has no name.
+/// An agent's host, without the port that is appended for display when it has no host name.
 #[must_use]
 pub fn host_alone(shown: &str) -> &str {
     let parts = shown.rsplit_once(':');
@@ -191,13 +191,13 @@ pub enum WaitReason {
     MassFailure,
 }
 
-/// A host that has, or may have, a copy of an agent's work directory.
+/// A host that has, or may have, a clone of an agent's work directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Duplicate {
     pub agent_id: Arc<str>,
     /// A message with both addresses and what to do.
     pub text: String,
     pub since: Moment,
-    /// If the host was accepted: when its volumes were last in use before that.
+    /// If the host was accepted, when its volumes were last used before that.
     pub accepted_with_data_of: Option<Moment>,
 }

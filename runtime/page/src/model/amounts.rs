@@ -88,7 +88,7 @@ impl Amounts {
         }
     }
 
-    /// The largest share that these amounts have in `total`, from 0 to 1.
+    /// The dominant share: the largest fraction of any resource in `total`, from 0 to 1.
     #[must_use]
     pub fn share(&self, total: &Amounts) -> f64 {
         let pairs = [

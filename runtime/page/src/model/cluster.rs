@@ -22,9 +22,9 @@ pub struct About {
     pub here: Arc<str>,
     /// The address that agents use to reach this master, as in `10.0.0.1:5050`.
     pub address: Arc<str>,
-    /// The id of the master that leads; `None` if none leads.
+    /// The leader's id, or `None` if there is no leader.
     pub leader: Option<Arc<str>>,
-    /// When the leader was elected, or since when none leads.
+    /// When the leader was elected, or since when there has been none.
     pub elected_at: Moment,
     /// How many masters must answer before a change is durable.
     pub quorum: u32,
@@ -49,7 +49,7 @@ pub struct Totals {
     pub offered: Amounts,
     /// Free resources on agents that receive no tasks, because they are disabled or out of contact.
     pub aside: Amounts,
-    /// What is free on agents in use that have no CPU or no memory left for another task.
+    /// Free resources on active agents that have no CPU or no memory left for another task.
     pub stranded: Amounts,
 }
 
@@ -96,12 +96,12 @@ pub struct Cluster {
     /// The releases of masters and agents, by address. Nodes that never responded are absent.
     pub releases: HashMap<Arc<str>, Release>,
     pub reserve: Reserve,
-    /// Which schedulers with libmesos are being refused, and why, in one sentence each.
+    /// One message for each libmesos scheduler that is being refused, with the reason.
     pub refused_drivers: Vec<String>,
     pub agent_wait: Option<AgentWait>,
     pub duplicates: Vec<Duplicate>,
     pub(super) agents: BTreeMap<Arc<str>, Agent>,
-    /// Each agent's host. Lists of tasks need it for each task.
+    /// Each agent's host name, cached because task lists need it for every row.
     pub(super) hosts: HashMap<Arc<str>, Arc<str>>,
     /// The newest measurement of each agent that has one.
     pub(super) measured: HashMap<Arc<str>, Measured>,
@@ -290,9 +290,9 @@ impl Cluster {
         self.agents.insert(agent.id.clone(), agent);
     }
 
-    /// As [`Self::put_agent`], for an agent that was read at another moment than the offers.
-    /// `offered` is what was offered on it at that moment. The difference to the known offers
-    /// corrects `free`, so that [`Self::used_on`] is right.
+    /// Like [`Self::put_agent`], for an agent that was read at a different time than the offers.
+    /// `offered` is what was offered on it at that time. `free` is adjusted by the difference from
+    /// the known offers, so that [`Self::used_on`] stays correct.
     pub fn put_agent_with_offered(&mut self, mut agent: Agent, offered: Amounts) {
         agent.free += offered;
         agent.free = agent.free.without(&self.offered_on(&agent.id));

@@ -97,8 +97,9 @@ impl Cluster {
 }
 
 fn kept<T: Clone>(all: &Arc<[T]>, is_kept: impl Fn(&T) -> bool) -> Arc<[T]> {
-    match all.iter().all(&is_kept) {
-        true => Arc::clone(all),
-        false => all.iter().filter(|one| is_kept(one)).cloned().collect(),
+    if all.iter().all(&is_kept) {
+        Arc::clone(all)
+    } else {
+        all.iter().filter(|one| is_kept(one)).cloned().collect()
     }
 }

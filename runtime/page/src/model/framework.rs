@@ -9,7 +9,7 @@ pub enum FrameworkState {
     Connected,
     /// Its scheduler disconnected, and may return until `ends_at`.
     Away,
-    /// Known from its agents alone: no scheduler has subscribed since the last election.
+    /// Reported only by its agents: its scheduler has not subscribed since the last election.
     Recovered,
     Ended,
 }
@@ -49,7 +49,7 @@ pub struct Framework {
     pub hostname: Arc<str>,
     /// The address of its own web page; often empty.
     pub webui_url: Arc<str>,
-    /// The API at `webui_url`. Only frameworks of schedulers that the masters elect have one.
+    /// The API at `webui_url`. Only set for the schedulers whose leader the masters elect.
     pub api: Option<crate::schedulers::Api>,
     /// The resources of its next task, as in `cpus:1;mem:64`. Empty unless a label names them.
     pub asks_for: Arc<str>,
@@ -69,7 +69,7 @@ pub struct Framework {
     pub offers: OfferHistory,
 }
 
-/// What a framework was offered, and what became of it.
+/// The offers made to a framework, and their outcomes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct OfferHistory {
     pub last_offered_at: Option<Moment>,

@@ -20,7 +20,7 @@ pub struct Role {
     pub allocated: Amounts,
     pub offered: Amounts,
     pub reserved: Amounts,
-    /// The position in the order in which roles receive the next offers, from 1.
+    /// The role's position in the order of the next offers, starting at 1.
     pub turn: Option<u32>,
 }
 
@@ -58,7 +58,7 @@ pub struct Master {
     pub leads: bool,
     /// Whether it takes part in elections and writes.
     pub votes: bool,
-    /// Whether it answers the leader.
+    /// Whether it responds to the leader.
     pub answers: bool,
     /// How far it has read the replicated log.
     pub position: u64,

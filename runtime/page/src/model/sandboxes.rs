@@ -42,7 +42,7 @@ impl Cluster {
         };
         match self.agent(&task.agent_id) {
             _ if task.state.is_live() => true,
-            // An agent can return with another id, and with its old sandboxes.
+            // An agent can rejoin under a new id and still have its old sandboxes.
             Some(agent) if agent.state.is_away() => {
                 let mut others = self.agents.values().filter(|other| !other.state.is_away());
                 others.all(|other| other.address != agent.address)

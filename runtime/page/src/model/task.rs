@@ -167,7 +167,7 @@ pub struct Task {
     /// When the task entered this state.
     pub changed_at: Moment,
     pub resources: Amounts,
-    /// Whether `resources` are in use on the agent.
+    /// Whether the task currently holds its `resources` on the agent.
     pub occupies: bool,
     /// Whether it uses a persistent volume, which exists only on its agent.
     pub has_volume: bool,
@@ -221,7 +221,7 @@ impl Task {
         if let Some((_, pod)) = flat_pod_of(&self.id).and(name.split_once('.')) {
             return pod;
         }
-        // The number in `/web-2` is a part of the name that its user chose.
+        // Keep the trailing number of an app or job: in `/web-2`, it is part of the name.
         if job_of(&self.id).or(flat_app_of(&self.id)).is_some() {
             return name;
         }
@@ -248,7 +248,7 @@ impl Task {
     }
 }
 
-/// The job that an id of the form `ct:DUE:NUMBER:JOB:ARGUMENTS` names.
+/// Extracts the job's name from a task id of the form `ct:DUE:NUMBER:JOB:ARGUMENTS`.
 pub fn job_of(task_id: &str) -> Option<&str> {
     task_id.strip_prefix("ct:")?.split(':').nth(2)
 }
@@ -270,7 +270,7 @@ fn flat_pod_of(task_id: &str) -> Option<&str> {
     flat_app_of(instance)
 }
 
-/// The app or pod that an id of the form `shop_web.UUID` names, as in `/shop/web`.
+/// Extracts the app or pod from a task id: `shop_web.UUID` gives `/shop/web`.
 pub fn app_of(task_id: &str) -> Option<String> {
     let flat = flat_app_of(task_id).or(flat_pod_of(task_id))?;
     Some(format!("/{}", flat.replace('_', "/")))

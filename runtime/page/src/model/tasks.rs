@@ -52,7 +52,7 @@ pub struct Tasks {
     all: Tally,
     count: usize,
     failures: Failures,
-    /// Unacknowledged statuses: since when, framework, task.
+    /// Unacknowledged statuses, as (since, framework id, task id).
     unacknowledged: BTreeSet<(Moment, Arc<str>, Arc<str>)>,
 }
 

@@ -43,7 +43,7 @@ impl Form<'_> {
         self.act.is_some()
     }
 
-    /// The amount that a quota has now, for the field of the form.
+    /// The current quota amount, used to prefill the form's field.
     fn quota(&self, kind: &str, resource: &str) -> String {
         let Some(Act::Quota {
             guarantee, limit, ..

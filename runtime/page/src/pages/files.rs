@@ -63,7 +63,7 @@ impl FilesPage<'_> {
     }
 }
 
-/// The task of the path, and the place in its sandbox that the request names.
+/// Returns the task in the URL, and the requested path in its sandbox.
 fn place(context: &Context<'_>) -> Result<(TaskDetail, Place), Refusal> {
     let framework_id = context.name(0);
     let task_id = context.name(1);

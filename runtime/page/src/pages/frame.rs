@@ -48,7 +48,7 @@ impl<'a> Frame<'a> {
         let below = if below.is_empty() { "/overview" } else { below };
         let query = if request.query.is_empty() { "" } else { "?" };
         let json = format!("/tepui/v1{below}{query}{}", request.query);
-        // The path and query are as the browser sent them. Valid ones have no markup.
+        // The path and query come straight from the browser. Valid ones contain no markup.
         let plain = |text: String| {
             Safe(
                 text.replace(['<', '>', '"', '\''], "")
@@ -75,7 +75,7 @@ impl<'a> Frame<'a> {
         }
     }
 
-    /// The name of the reader who has logged in.
+    /// The name of the logged-in user.
     pub fn user(&self) -> Option<&str> {
         if !self.request.policy.is_logged_in() {
             return None;
@@ -122,7 +122,7 @@ impl Button {
 }
 
 impl Context<'_> {
-    /// A button for a change of one object: the form's parameters name it.
+    /// A button that opens the form for a change. `parameters` identify the change and its object.
     pub(super) fn button(
         &self,
         label: &'static str,

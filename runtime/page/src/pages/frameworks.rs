@@ -30,7 +30,8 @@ impl Page<'_> {
         format!("{framework} state:{}", state.names()[0])
     }
 
-    /// The framework's own page. Frameworks choose the text, so only web addresses become links.
+    /// A link to the framework's own web UI. Frameworks choose the URL, so only HTTP and HTTPS are
+    /// linked.
     fn webui(&self) -> Option<Safe<String>> {
         h::link::outside(&self.view.webui_url)
     }

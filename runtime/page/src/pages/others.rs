@@ -121,14 +121,15 @@ struct SearchPage<'a> {
 /// Shows all search results. If there is exactly one, redirects the browser to it.
 pub fn search(context: &Context<'_>) -> Result<Answer, Refusal> {
     let q = context.parameters.get("q");
-    // Schedulers search only for a part of a name, not for the terms of a filter.
+    // Schedulers can only search by substring, not by filter terms.
     let word = q.trim();
-    let survey = match word.is_empty() || word.contains([':', '=', '<', '>', ' ', '"', ',']) {
-        true => Survey::default(),
-        false => match Survey::named(context, word) {
+    let survey = if word.is_empty() || word.contains([':', '=', '<', '>', ' ', '"', ',']) {
+        Survey::default()
+    } else {
+        match Survey::named(context, word) {
             Ok(survey) => survey,
             Err(calls) => return Ok(Answer::Needs(Need::Calls(calls))),
-        },
+        }
     };
     let found = view::search(context.cluster, q, context.request.now);
     let (mut view, problem) = match found {

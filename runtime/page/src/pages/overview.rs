@@ -38,12 +38,13 @@ impl Page<'_> {
 /// Shows the overview, which is the home page.
 pub fn page(context: &Context<'_>) -> Result<Answer, Refusal> {
     // Monitoring tools read the JSON, so it does not wait for the schedulers.
-    let survey = match context.is_json || context.cluster.about.leader.is_none() {
-        true => Survey::default(),
-        false => match Survey::troubled(context) {
+    let survey = if context.is_json || context.cluster.about.leader.is_none() {
+        Survey::default()
+    } else {
+        match Survey::troubled(context) {
             Ok(survey) => survey,
             Err(calls) => return Ok(Answer::Needs(Need::Calls(calls))),
-        },
+        }
     };
     let mut view = view::overview(context.cluster, context.request.now);
     survey.report(&mut view, context.request.now);

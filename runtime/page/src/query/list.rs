@@ -170,7 +170,7 @@ fn name<R: Row>(row: &R) -> &str {
     start(row.id()[1], BYTES / 8)
 }
 
-/// A number that tells rows apart whose names begin alike.
+/// A hash that distinguishes rows whose names have the same prefix.
 fn number<R: Row>(row: &R) -> u64 {
     let mut hasher = DefaultHasher::new();
     row.id().hash(&mut hasher);

@@ -1,7 +1,7 @@
-//! The language of filters, the order of lists, and paging.
+//! Filtering, sorting and paging of lists.
 //!
-//! A filter is a list of terms. All of them must match: `state:failed since:1h cpus>4
-//! -framework:spark cart`. Pages, the JSON API and the command line use the same language.
+//! A filter is a list of terms, all of which must match: `state:failed since:1h cpus>4
+//! -framework:spark cart`. The web UI, the JSON API and the command line use the same syntax.
 //!
 //! | term | matches |
 //! |---|---|
@@ -12,7 +12,7 @@
 //! | `since:1h`, `until:14:00`, `since:2026-12-17T14:00Z` | the time of the last change |
 //! | `-term` | what the term does not match |
 //!
-//! Upper and lower case are the same.
+//! Matching is case-insensitive.
 
 mod list;
 mod parse;

@@ -121,7 +121,7 @@ impl Query {
     }
 }
 
-/// Where the words of a filter begin and end. Spaces within quotes do not end a word.
+/// The byte ranges of a filter's words. Spaces inside quotes do not end a word.
 fn words(filter: &str) -> Vec<(usize, usize)> {
     let mut words = Vec::new();
     let mut start = None;
@@ -246,7 +246,7 @@ fn moment(value: &str, now: Moment) -> Option<Moment> {
     }
     if let Some(clock) = clock_millis(value) {
         let today = now.0 / DAY * DAY;
-        // A time that is still to come today means yesterday's.
+        // A time of day in the future means yesterday.
         let at = today + clock;
         return Some(Moment(if at > now.0 {
             at.saturating_sub(DAY)

@@ -73,8 +73,8 @@ pub trait Row: Copy {
     /// The key that identifies the row within its list.
     fn id(&self) -> [&str; 2];
 
-    /// Whether no row of the list has the word in this field. Asked once for each search, so that a
-    /// field that is slow to read need not be read for each row.
+    /// Whether no row of the list contains the word in this field. Called once per search, so that
+    /// an expensive field can be skipped for every row.
     fn none_has(&self, _field: &str, _word: &str) -> bool {
         false
     }

@@ -117,9 +117,10 @@ impl App {
     /// The desired number of instances.
     #[must_use]
     pub const fn wanted(&self) -> u32 {
-        match self.progress.every_agent && self.instances > 0 {
-            true => self.progress.serving.saturating_add(self.progress.unknown),
-            false => self.instances,
+        if self.progress.every_agent && self.instances > 0 {
+            self.progress.serving.saturating_add(self.progress.unknown)
+        } else {
+            self.instances
         }
     }
 
@@ -147,9 +148,10 @@ impl App {
         } = self.progress;
         let new = if outdated > 0 { " new" } else { "" };
 
-        let count = match self.progress.every_agent && self.instances > 0 {
-            true => format!("{serving}{new} ready, one on each agent"),
-            false => format!("{serving} of {}{new} ready", self.instances),
+        let count = if self.progress.every_agent && self.instances > 0 {
+            format!("{serving}{new} ready, one on each agent")
+        } else {
+            format!("{serving} of {}{new} ready", self.instances)
         };
         match outdated {
             0 => count,

@@ -31,8 +31,8 @@ pub enum Api {
 }
 
 impl Api {
-    /// The API of the scheduler that is stored as `service/NAME` or `cron/NAME`. `None` unless the
-    /// framework is named `NAME`, so that no two frameworks with the same API have the same name.
+    /// The API of the scheduler stored as `service/NAME` or `cron/NAME`. Returns `None` unless the
+    /// framework is named `NAME`, which ensures that framework names are unique per API.
     #[must_use]
     pub fn of_stored(stored: &str, framework: &str) -> Option<Api> {
         match stored
@@ -60,7 +60,7 @@ impl Api {
         all.find(|api| api.name() == name)
     }
 
-    /// What it schedules, which is also the path of their list.
+    /// `apps` or `jobs`, which is also the path of their list.
     #[must_use]
     pub const fn things(self) -> &'static str {
         match self {
@@ -112,8 +112,8 @@ pub struct Calls {
     /// `host:port`, as the framework chose it.
     pub address: String,
     pub calls: Vec<Call>,
-    /// Whether the page can do without the replies. The server then waits only briefly, and does
-    /// not pass on the caller's password.
+    /// Whether the page can be rendered without the replies. If so, the server waits only briefly,
+    /// and does not forward the caller's password.
     pub is_optional: bool,
 }
 
@@ -154,7 +154,8 @@ impl Reply {
             let text = "The scheduler's response is too large to show. Use its own API.";
             return Err(Refusal::Failed(text.to_string()));
         }
-        // Serde's message quotes the body, which can be from any server that the master reaches.
+        // Hide serde's message: it quotes the body, which could come from any server that the
+        // master can reach.
         serde_json::from_slice(&self.body).map_err(|_| unreadable())
     }
 
@@ -185,7 +186,7 @@ pub(super) fn unreadable() -> Refusal {
     Refusal::Failed(text.to_string())
 }
 
-/// The framework that answered.
+/// The scheduler that handled a request.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Scheduler {
     pub framework_id: String,
@@ -196,7 +197,7 @@ pub struct Scheduler {
     pub others: Vec<(String, String)>,
 }
 
-/// Why a handler ends early.
+/// Why a handler returned early.
 #[derive(Debug)]
 pub(crate) enum Stop {
     Needs(Calls),
@@ -332,8 +333,8 @@ impl Framework {
     }
 }
 
-/// The `host:port` of a URL without a path. With a path, a framework could direct the master's
-/// requests to any resource of any server.
+/// The `host:port` of a URL. URLs with a path are rejected, since a framework could otherwise
+/// direct the master's requests to any resource.
 fn address(url: &str) -> Option<&str> {
     let address = url.strip_prefix("http://").or(url.strip_prefix("https://"));
     let address = address?.trim_end_matches('/');

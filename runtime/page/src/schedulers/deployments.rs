@@ -130,7 +130,7 @@ impl Deployment {
         }
     }
 
-    /// Its apps, without those that it removes.
+    /// The deployment's apps, except those that it removes.
     pub(super) fn remaining(&self) -> impl Iterator<Item = String> {
         let actions = self.steps.iter().flat_map(|step| &step.actions);
         let removals = actions.filter(|one| one.action == "StopApplication");

@@ -4,7 +4,7 @@ use crate::query::start;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// Objects whose keys have no defaults.
+/// Maps such as `env`, whose keys have no defaults, so that a missing key is a difference.
 pub(super) const COMPLETE: [&str; 4] = ["env", "environment", "labels", "secrets"];
 
 /// One setting with both of its values. An absent value is null.
@@ -86,7 +86,8 @@ fn descend<'a>(whole: Difference<'a>, is_complete: bool, found: &mut Vec<Differe
     }
 }
 
-/// Whether `whole` has everything that `part` has. The scheduler adds defaults to what it stores.
+/// Whether `whole` contains everything in `part`. It may contain more, because the scheduler adds
+/// defaults.
 pub(super) fn is_within(part: &Value, whole: &Value) -> bool {
     match (part, whole) {
         (Value::Object(keys), Value::Object(_)) => {

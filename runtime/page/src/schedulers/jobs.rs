@@ -70,7 +70,7 @@ impl Job {
             (state, _) if state.ends_with("running") => "running",
             ("queued", _) => "queued",
             _ if self.disabled => "disabled",
-            // Chronos' status ignores scheduled times without a run.
+            // Chronos' status does not reflect missed runs, so check the last run.
             _ if last == Some("missed") => "missed",
             _ if last == Some("skipped") => "skipped",
             (_, "success") => "succeeded",
@@ -123,8 +123,8 @@ impl Job {
     }
 }
 
-/// A schedule of ISO 8601 without its start, which only repeats the next run. A line of a crontab
-/// stays as it is.
+/// Describes an ISO 8601 schedule, without its start, which is just the next run. A cron expression
+/// is returned unchanged.
 fn in_words(schedule: &str) -> String {
     let parts: Vec<&str> = schedule.split('/').collect();
     let (Some(count), Some(period)) = (parts[0].strip_prefix('R'), parts.get(2)) else {

@@ -66,16 +66,16 @@ pub struct Rows<T> {
     pub items: Vec<T>,
     /// How many match the filter on all pages.
     pub total: usize,
-    /// The value of `offset` for the next page.
+    /// The `offset` of the next page.
     pub next: Option<usize>,
-    /// How many have each status, of those that match the rest of the filter.
+    /// The number of items with each status, among those that match the rest of the filter.
     #[serde(default)]
     pub counts: BTreeMap<String, u32>,
     /// Warnings about all of the scheduler's apps, not only those listed. Only present if the
     /// request filters by `status`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hints: Vec<Hint>,
-    /// All apps whose current definition has failed lately. `None` if that is not known.
+    /// All apps whose current definition failed recently. `None` if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failing: Option<Vec<String>>,
 }

@@ -48,7 +48,7 @@ pub(super) fn instances_at(definition: &Value) -> &'static str {
     }
 }
 
-/// The settings that a preview computes with, under the keys of an app.
+/// Extracts the settings that a preview needs, under the keys that an app would use.
 pub(super) fn as_app(definition: &Value) -> Value {
     if !is_pod(definition) {
         return definition.clone();

@@ -5,10 +5,10 @@ use crate::text::{cpus, ended, percent};
 use crate::time::{Moment, SECOND, span};
 use serde::{Deserialize, Serialize};
 
-/// How the scheduler's reason for a failure begins. The id of an app and a colon follow.
+/// The prefix of the scheduler's failure reason. It is followed by an app's id and a colon.
 const FAILED_IN: &str = "The deployment failed in ";
 
-/// A length of time. Short ones are exact, because deadlines are compared with them.
+/// Formats a duration. Short ones are exact, because users compare them with deadlines.
 pub(super) fn seconds(seconds: f64) -> String {
     match seconds.ceil() as u64 {
         whole @ ..=600 => format!("{whole} s"),
@@ -107,7 +107,7 @@ impl FailedDeployment {
         reason.starts_with(&format!("{FAILED_IN}{app}:"))
     }
 
-    /// What happened, as the rest of a sentence that begins with the deployment.
+    /// Describes the outcome, as the rest of a sentence that starts with "The deployment".
     #[must_use]
     pub fn text(&self) -> String {
         let what = match (self.outcome.as_str(), &self.reverted_to) {

@@ -9,7 +9,7 @@ const ITEMS_MAX: usize = 10;
 /// A label and a non-empty value.
 pub type Setting = (&'static str, String);
 
-/// A text without its quotes, or a number. Empty for other values.
+/// Formats a string without quotes, or a number. Empty for other values.
 fn word(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
@@ -86,7 +86,7 @@ fn given<const N: usize>(settings: [Setting; N]) -> Vec<Setting> {
 }
 
 impl AppDetail {
-    /// The settings that it has. The values of its environment can be secrets, and are left out.
+    /// Summarizes the settings. Environment values are omitted, because they can be secrets.
     #[must_use]
     pub fn settings(&self) -> Vec<Setting> {
         let app = &self.definition;

@@ -1,4 +1,5 @@
-//! Apps and jobs on pages about the whole cluster. These pages must work without the schedulers.
+//! Fetches apps and jobs for cluster-wide pages, which must still work when the schedulers are
+//! down.
 
 use super::volumes::{
     DATA_CONFLICT, DATA_UNAVAILABLE, DataWarning, VOLUME_FULL, VOLUME_MISSING, VolumeAlert,
@@ -262,7 +263,8 @@ impl Rows<App> {
             let found = alerts.map(|alert| {
                 let fault = Fault::warning(id, alert.text.trim_end_matches('.'), &["apps"]);
                 let mut fault = fault.about(Api::Marathon, &self.scheduler.name, &alert.app);
-                // With the app's own page, `faults::merge` would keep only the app's failures.
+                // Use a distinct URL, or `faults::merge` would treat this as a duplicate of the
+                // app's failures.
                 fault.page += faults::VOLUMES_ANCHOR;
                 fault
             });

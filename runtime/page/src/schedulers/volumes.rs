@@ -149,7 +149,7 @@ impl Volume {
     }
 }
 
-/// The volumes that one removal of an app has left.
+/// The volumes left behind when one app was destroyed.
 pub(crate) struct Removal(pub Vec<Volume>);
 
 impl Removal {
@@ -175,7 +175,7 @@ impl Volumes {
         self.volumes
     }
 
-    /// The kept volumes of apps whose ids have this part, the newest removal first.
+    /// The kept volumes of apps whose ids contain `part`, most recently destroyed first.
     pub fn removals(mut self, part: &str) -> Vec<Removal> {
         let key = |one: &Volume| (std::cmp::Reverse(one.kept_since), one.app.clone());
         (self.volumes).retain(|one| one.state == "kept" && one.app.contains(part));

@@ -138,8 +138,8 @@ pub fn map(cluster: &Cluster, asked: &str) -> Map {
     }
 }
 
-/// The map as a page needs it. In a large cluster, it has one empty group: a script fetches and
-/// draws the cells.
+/// The map for embedding in a page. In a large cluster it has one empty group, and a script fetches
+/// and draws the cells.
 #[must_use]
 pub fn map_in_page(cluster: &Cluster, asked: &str) -> Map {
     if cluster.agents().len() <= CELLS_IN_PAGE {

@@ -47,7 +47,7 @@ impl RoleRow {
 #[must_use]
 pub fn roles(cluster: &Cluster) -> List<RoleRow> {
     let mut roles: Vec<&Role> = cluster.roles().values().collect();
-    // By parts, because `a-b` is sorted between `a` and `a/c`.
+    // Sort by path segments, because as a string `a-b` would sort between `a` and `a/c`.
     roles.sort_by(|a, b| a.name.split('/').cmp(b.name.split('/')));
     let items: Vec<RoleRow> = roles
         .iter()

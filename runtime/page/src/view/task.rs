@@ -201,8 +201,8 @@ impl TaskRow {
         self.state.is_live() || self.agent_is_silent
     }
 
-    /// Whether a list says why the task is in its state. For a task that runs, that has finished,
-    /// or whose agent is away, the state says it all.
+    /// Whether a list shows a reason for the task's state. None is needed if the task is running or
+    /// finished, or its agent is unreachable.
     #[must_use]
     pub fn has_reason(&self) -> bool {
         match self.state.family() {

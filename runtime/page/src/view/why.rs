@@ -28,7 +28,7 @@ pub struct Why {
     pub causes: Vec<Cause>,
     /// Checks that found nothing, in a few words each.
     pub ruled_out: Vec<String>,
-    /// Whether its scheduler says what it wants. Otherwise only offers are known.
+    /// Whether the scheduler reports what it is waiting for. Otherwise only its offers are known.
     pub is_asking: bool,
 }
 

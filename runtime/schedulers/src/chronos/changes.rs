@@ -91,7 +91,7 @@ pub async fn answer(
         (Change::MarkSuccess(name), _) => {
             format!("marked job {name} as successful").into_response()
         }
-        // chronos-python takes an empty body with any other status for an error.
+        // chronos-python treats an empty body with any other status as an error.
         _ => StatusCode::NO_CONTENT.into_response(),
     };
     hints.log();
@@ -140,7 +140,7 @@ fn parse(body: &[u8]) -> Result<Value, String> {
 /// constraints contain patterns.
 fn effort(body: &[u8]) -> usize {
     const SEARCHED_MAX: usize = 1 << 20;
-    // A zero byte shows a wider encoding, in which the word would not be found.
+    // A zero byte indicates UTF-16 or UTF-32, in which the search would miss the word.
     let may_be_like = |word: &[u8]| word.eq_ignore_ascii_case(b"LIKE") || word[0] == 0;
     match body.len() > SEARCHED_MAX || body.windows(4).any(may_be_like) {
         true => usize::MAX,
@@ -152,7 +152,7 @@ fn task_id(text: &str) -> Result<TaskId, String> {
     TaskId::new(text).map_err(|error| format!("the task id is invalid: {error}"))
 }
 
-/// The required whole number `field` of the object in `body`.
+/// Reads the required integer `field` from the JSON object in `body`.
 async fn number<T: TryFrom<i64> + Send + 'static>(
     body: Bytes,
     field: &'static str,

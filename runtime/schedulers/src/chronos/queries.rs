@@ -17,7 +17,7 @@ use tepui_core::access::Action;
 use tepui_core::time::{Now, Wall};
 use tepui_jobs::{Calendar, Error, JobName, JobStatus, Jobs, Schedule, format_utc, parse_time};
 
-/// For [`aside`]: looking at one job takes about as long as parsing so many bytes.
+/// The cost of examining one job, expressed as bytes of JSON parsed, for [`aside`].
 const JOB_BYTES: usize = 64;
 
 const DAY_MILLIS: i64 = 86_400_000;

@@ -99,7 +99,8 @@ impl Api {
         may_launch(&self.caller, &object, &job.outline(), default).map_err(forbidden)
     }
 
-    /// A deletion changes the job's children too: they lose a parent, or take over its schedule.
+    /// Checks the permissions for a deletion. It also changes the job's children, which lose a
+    /// parent or inherit its schedule.
     async fn check_delete(&self, name: &JobName) -> Result<(), Refusal> {
         self.require(Action::UpdateJobs, name)?;
         let caller = self.caller.clone();

@@ -97,11 +97,11 @@ pub(super) fn served<L: Hosted>(
         .of_scheduler(&name, refuse)
         .with_routes(chronos::paths());
     let router = router.map(|router| router.layer(Extension(Expect::Instance(name))));
-    let router = match kind.command == SERVICE.command {
-        true => gate
-            .with_routes(marathon::PATHS.map(String::from))
-            .guard(router, need_of_service),
-        false => gate.guard(router, need_of_cron),
+    let router = if kind.command == SERVICE.command {
+        gate.with_routes(marathon::PATHS.map(String::from))
+            .guard(router, need_of_service)
+    } else {
+        gate.guard(router, need_of_cron)
     };
     let mut names = Names::of_host();
     names.add(&flags.host());
@@ -162,7 +162,8 @@ fn connections_max() -> usize {
 /// Serves connections forever.
 pub(super) async fn accept(listener: tokio::net::TcpListener, served: Served) {
     loop {
-        // Further clients wait in the kernel's queue, so that a burst is slow but loses no request.
+        // Leave further clients in the kernel's queue, so that a burst is slow but loses no
+        // request.
         while !served.connections.has_place(IDLE_MIN) {
             tokio::time::sleep(PLACE_PAUSE).await;
         }

@@ -173,7 +173,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         SERVICE,
         |info| Config {
             framework: Some(info.clone()),
-            // Whether the cluster is secure is known only now.
+            // Resolve this late, because only now is it known whether the cluster is secure.
             reclaim: match config.reclaim {
                 Reclaim::ByPermission if !tepui_http::secure::is_on() => Reclaim::Always,
                 other => other,

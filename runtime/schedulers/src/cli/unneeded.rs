@@ -4,7 +4,7 @@
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use tepui_node::cli::report;
 
-/// Groups of flags, each with the reason why it is not needed.
+/// Groups of ignored flags, each with the reason why they are not needed.
 const UNNEEDED: [(&[&str], &str); 5] = [
     (
         &[

@@ -6,7 +6,7 @@ use tepui_core::scheduler::replicated::Step;
 use tepui_core::time::{Now, Time, Wall};
 
 /// Runs `logic` in a tokio task as a leader without masters. Writes and calls are dropped, and
-/// there are no offers. A due tick is handled before each command.
+/// there are no offers. Any due tick is handled before each command.
 #[must_use]
 pub fn alone<L: Hosted>(address: &str, mut logic: L) -> Instance<L> {
     let (instance, mut owner) = Instance::<L>::new(address.to_owned());

@@ -158,7 +158,8 @@ impl Forwarder {
         let (answer, change) = tokio::select! {
             biased;
             answer = &mut sent => (answer, Some(change)),
-            // The answer to an abdication arrives at about the same time as the new leader's name.
+            // The response to an abdication arrives at about the same time as the news of the new
+            // leader.
             () = &mut change => {
                 let late = tokio::time::timeout(RETRY_PAUSE, sent).await;
                 (late.unwrap_or_else(|_| Err(changed())), None)

@@ -76,7 +76,8 @@ impl<O> Subscribers<O> {
     ) -> Subscription<O> {
         let (queue, updates) = mpsc::channel(queued_max.max(1));
         let mut all = self.0.lock();
-        // Without outputs, nothing else would remove subscribers that have left.
+        // Remove disconnected subscribers here too, since otherwise only an output would remove
+        // them.
         all.retain(|subscriber| !subscriber.queue.is_closed());
         all.push(Subscriber {
             queue,

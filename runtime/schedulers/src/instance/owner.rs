@@ -14,7 +14,7 @@ pub type Release = Box<dyn FnOnce() + Send>;
 /// writes so far are stored.
 pub type Reading<L> = Box<dyn FnOnce(Option<(&L, Now)>) -> Release + Send>;
 
-/// Builds a request from the current state. `Err` is the answer to a request that is refused.
+/// Builds a request from the current state. `Err` holds the response to a refused request.
 pub type Preparation<L> = Box<
     dyn FnOnce(&L, Now) -> Result<<L as Replicated>::Request, <L as Replicated>::Answer> + Send,
 >;

@@ -20,7 +20,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long the head of an answer may take. The leader's own timeouts are shorter.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(70);
 
-/// Headers that describe one connection or the encoding of a body on it.
+/// Hop-by-hop headers, which describe one connection and must not be forwarded.
 const OF_CONNECTION: [&str; 8] = [
     "connection",
     "expect",
@@ -32,8 +32,8 @@ const OF_CONNECTION: [&str; 8] = [
     "upgrade",
 ];
 
-/// Headers of requests that the first server has already acted on. Its guard has accepted the
-/// origin, and it decompresses and compresses bodies itself.
+/// Request headers that this server has already handled: it checks the origin, and does its own
+/// compression.
 const CONSUMED: [&str; 6] = [
     "accept-encoding",
     "content-encoding",

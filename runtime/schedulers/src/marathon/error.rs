@@ -33,7 +33,7 @@ impl Error {
         Error::new(StatusCode::NOT_FOUND, message)
     }
 
-    /// `kind` is `App`, `Group`, `Task` or `Pod`.
+    /// A 404 error. `kind` is `App`, `Group`, `Task` or `Pod`.
     pub fn unknown(kind: &str, id: impl std::fmt::Display) -> Error {
         Error::not_found(format!("{kind} '{id}' does not exist"))
     }

@@ -14,9 +14,11 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// How many agents are asked at once.
 const AGENTS_MAX: usize = 128;
 const AGENT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Agents that were not asked by then are skipped, so that the samples of the others stay fresh.
+/// The time limit of one round. Agents not polled by then are skipped, so that the other samples
+/// stay fresh.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(10);
-/// Enough for some thousand executors. An agent with a longer answer counts as not measured.
+/// The maximum response size, enough for a few thousand executors. An agent with a longer response
+/// counts as not measured.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
 /// The maximum age of a sample from which current usage is computed.
 const SPAN_SECONDS_MAX: f64 = 30.0;
@@ -57,7 +59,7 @@ pub fn start(instance: &Instance<Services>) {
                 .filter_map(|(id, now)| Some((id.clone(), between(before.get(id)?, now)?)))
                 .collect();
             if !used.is_empty() {
-                // The next leader makes its own measurements.
+                // Ignore errors: if leadership changed, the next leader takes its own measurements.
                 let _ = instance.ask(Request::CpuUse(used)).await;
             }
             before = samples;
@@ -92,7 +94,8 @@ pub fn agent_address(host: &str, port: u16) -> String {
     }
 }
 
-/// Only `tasks` are taken from the answer: an agent must not report for the tasks of another.
+/// Samples one agent. Only `tasks` are taken from the response, so that an agent cannot report on
+/// another agent's tasks.
 async fn sample(address: String, framework: &str, tasks: Vec<TaskId>) -> Result<Samples, String> {
     let answer = Expect::Agent.get_start(&address, "/monitor/statistics", ANSWER_BYTES_MAX);
     let answer = timeout(AGENT_TIMEOUT, answer).await;
@@ -111,11 +114,12 @@ async fn sample(address: String, framework: &str, tasks: Vec<TaskId>) -> Result<
         Some((id, *sample?))
     });
     let found: Samples = found.collect();
-    match found.is_empty() {
-        true => Err(format!(
+    if found.is_empty() {
+        Err(format!(
             "{address} lists none of them. Does this scheduler have permission to view its apps?"
-        )),
-        false => Ok(found),
+        ))
+    } else {
+        Ok(found)
     }
 }
 

@@ -78,8 +78,8 @@ impl Measurements {
         self.alert(app).is_some_and(|alert| alert.is_missing)
     }
 
-    /// Adds the volumes of one instance. `answer` is that of their agent. Without one their use is
-    /// unknown, and data that was missing `before` still counts as missing.
+    /// Adds the volumes of one instance. `answer` is their agent's response. Without one, their
+    /// usage is unknown, and data that was missing `before` still counts as missing.
     fn add(&mut self, view: &VolumeView, answer: Option<&Answer>, before: &Measurements) {
         let app = &view.definition.app;
         for (index, (path, _)) in app.persistent_volumes().into_iter().enumerate() {
@@ -204,7 +204,7 @@ async fn measure(instance: &Instance<Services>, before: &Measurements) -> Measur
     measurements
 }
 
-/// Returns `views` with the answer of their agent. An agent of an earlier release gives none.
+/// Returns `views` with their agent's response, which is absent for agents of earlier releases.
 async fn ask(address: String, views: Vec<VolumeView>) -> (Vec<VolumeView>, Option<Answer>) {
     let answer = Expect::Agent.get_start(&address, "/volumes", ANSWER_BYTES_MAX);
     let Ok(Ok(answer)) = timeout(AGENT_TIMEOUT, answer).await else {

@@ -84,7 +84,7 @@ fn stuck(
     Ok(stuck)
 }
 
-/// The sentences of the preview, and whether all instances get a replacement.
+/// Returns the sentences of the preview, and whether every instance gets a replacement.
 fn effects(
     mut survey: Survey,
     services: &[Service],

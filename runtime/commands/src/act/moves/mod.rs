@@ -1,5 +1,6 @@
-//! Moves tasks of apps to other agents. The scheduler starts each replacement before it kills the
-//! task, and only as long as a command repeats its request. So an interruption loses nothing.
+//! Moves app tasks to other agents. The scheduler starts each replacement before it kills the
+//! original, and only while the command keeps repeating its request. Interrupting the command is
+//! therefore safe.
 
 pub mod drain;
 pub mod rebalance;
@@ -24,7 +25,7 @@ const NAMED: usize = 5;
 /// An app: the index of its scheduler, and its id.
 type AppKey = (usize, String);
 
-/// A task that is to move.
+/// A task to be moved.
 #[derive(Clone, Debug)]
 struct Leaving {
     app: AppKey,
@@ -59,7 +60,8 @@ fn carry_out(
     for one in moves {
         left.entry(one.app.clone()).or_default().push(one);
     }
-    // The first request shows at once if the scheduler refuses, or has no such route.
+    // Send the first request outside the retry loop, so that a refusal or a missing route fails
+    // immediately.
     request(session, services, &left)?;
     until(session, end, |session| {
         request(session, services, &left)?;

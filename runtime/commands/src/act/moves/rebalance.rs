@@ -25,7 +25,7 @@ use tepui_plan::compact::usual_steps;
 /// The maximum number of moves in one run, and of waiting instances to free capacity for.
 const MOVES_MAX: usize = 1000;
 
-/// How many lines of moves a preview has.
+/// The maximum number of moves listed in a preview.
 const SHOWN: usize = 20;
 
 /// Flags of `tepui rebalance`.
@@ -210,7 +210,8 @@ fn make(
     let mut taken = BTreeSet::new();
     let mut expected: BTreeMap<(&AppKey, usize), usize> = BTreeMap::new();
     for one in batch {
-        // A plan may move a task twice, and then it has another id. Any other instance will do.
+        // A plan may move a task twice, which changes its id. Any other instance of the app will
+        // do.
         let key = app_of(survey, one).0;
         let app = read_app(session, services, key)?;
         let mut tasks = app

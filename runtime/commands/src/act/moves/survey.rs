@@ -75,7 +75,7 @@ impl App {
 pub struct Survey {
     pub snapshot: Snapshot,
     pub apps: BTreeMap<AppKey, App>,
-    /// `None` for masters of 0.2.0.
+    /// The masters' export. `None` for masters of 0.2.0.
     pub export: Option<Arc<Export>>,
     /// The app of each task in [`Snapshot::running`].
     owners: Vec<Option<AppKey>>,
@@ -116,7 +116,7 @@ fn described(listed: &Value, key: &AppKey, snapshot: &mut Snapshot) -> Result<Ap
     let app = tepui_formats::apps(listed)
         .ok()
         .and_then(|mut all| all.pop());
-    // No other application has a name with a line break.
+    // The newline makes the name unique, since no real application name contains one.
     let application = format!("{service}\n{id}").into();
     let rules = AppRules::of_definition(app.ok_or_else(unreadable)?, application);
     let constraints = rules.constraints().ok_or_else(unreadable)?;

@@ -26,7 +26,7 @@ pub struct Common {
     /// The file that the definition is from.
     #[arg(skip)]
     source: Option<String>,
-    /// In a dry run: the definitions before this one in its file.
+    /// For a dry run, the definitions that precede this one in its file.
     #[arg(skip)]
     earlier: Vec<serde_json::Value>,
 }
@@ -177,7 +177,7 @@ pub fn rollback(session: &mut Session<'_, '_>, flags: &Rollback) -> Result<(), F
         (Some(one), _) if broken.is_none() => Change::Rollback {
             deployment: one.id.clone(),
         },
-        // A revert would cancel the deployment for its other apps too.
+        // Reverting one app would cancel the deployment for its other apps too.
         (running, Some(version)) if running.iter().all(|one| one.apps.len() == 1) => {
             deploying.force |= running.is_some();
             Change::Revert { app, version }
@@ -204,12 +204,13 @@ pub fn rollback(session: &mut Session<'_, '_>, flags: &Rollback) -> Result<(), F
 
 pub fn destroy(session: &mut Session<'_, '_>, flags: &Destroy) -> Result<(), Failure> {
     let name = flags.of.app.clone();
-    let change = match flags.job {
-        true => Change::DeleteJob { job: name },
-        false => Change::Destroy {
+    let change = if flags.job {
+        Change::DeleteJob { job: name }
+    } else {
+        Change::Destroy {
             app: name,
             wipe: flags.wipe,
-        },
+        }
     };
     of_app(session, &flags.of, &change)?;
     let common = &flags.of.common;
@@ -300,7 +301,7 @@ fn send<T: DeserializeOwned>(
     })
 }
 
-/// Withdraws a "Fits" that has not counted the earlier definitions of the same file.
+/// Withdraws a "Fits" verdict that did not account for the earlier definitions in the same file.
 fn without_verdict(mut planned: Planned) -> Planned {
     let preview = &mut planned.preview;
     if preview.fits == Some(true) {
@@ -334,7 +335,7 @@ fn make(
         let after = json!({ "force": force, "dry_run": true, "earlier": earlier });
         match send(session, change, of, after) {
             Ok(planned) => planned,
-            // A master of 0.2.0 rejects that key.
+            // A master of 0.2.0 rejects the key `earlier`.
             Err(_) => without_verdict(send(session, change, of, alone)?),
         }
     };
@@ -363,11 +364,11 @@ fn make(
     let done: Done = send(session, change, of, beside)?;
     let text = session.shown(&done.done);
     match change {
-        // Standard output is for the output of the run.
+        // Standard output is reserved for the run's own output.
         Change::RunJob { .. } if !consent.json => session.hint(format_args!("{text}")),
         _ => report(session, *consent, &done, &text)?,
     }
-    // Progress follows on standard error, and must not overtake this in a log.
+    // Flush first, so that progress on standard error cannot appear before this line in a log.
     session.around.out.flush()?;
     Ok(Some(done))
 }
@@ -378,9 +379,10 @@ fn report(
     view: &impl Serialize,
     text: &str,
 ) -> Result<(), Failure> {
-    match consent.json {
-        true => write_json(session, json!(view).to_string().as_bytes()),
-        false => session.say(format_args!("{text}")),
+    if consent.json {
+        write_json(session, json!(view).to_string().as_bytes())
+    } else {
+        session.say(format_args!("{text}"))
     }
 }
 

@@ -181,7 +181,7 @@ fn new_name(session: &mut Session<'_, '_>) -> Result<String, Failure> {
 fn once(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
     let quoted = |word: &String| format!("'{}'", word.replace('\'', r"'\''"));
     let command = match &flags.words[..] {
-        // One word is a line for the shell, as with ssh.
+        // A single argument is a shell command line, as with ssh.
         [line] => line.clone(),
         words => words.iter().map(quoted).collect::<Vec<_>>().join(" "),
     };
@@ -232,7 +232,7 @@ fn run_job(
     }
 }
 
-/// Waits for a run, shows its output, and fails with its exit code.
+/// Waits for a run and prints its output. A nonzero exit code becomes the command's own.
 fn follow(
     session: &mut Session<'_, '_>,
     job: &str,

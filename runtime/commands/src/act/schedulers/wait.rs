@@ -16,13 +16,13 @@ use tepui_page::time::{Moment, SECOND};
 /// The polling interval.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// After this time without progress, the scheduler's reason is shown. Most waits are shorter.
+/// How long to wait before showing the scheduler's reason for a delay. Most waits are shorter.
 const QUIET: u64 = 3 * SECOND;
 
 /// The minimum time between two printed reasons. Many reasons contain a countdown.
 const REPEAT: u64 = 15 * SECOND;
 
-/// How long masters or the scheduler may fail to answer, as during an election.
+/// How long to tolerate unavailable masters or schedulers, as during an election.
 const OUTAGE_MAX: u64 = 60 * SECOND;
 
 /// The maximum number of apps listed in a progress line.
@@ -96,8 +96,8 @@ impl Watch {
 fn is_outage(failure: &Failure) -> bool {
     match failure.code {
         code::NO_MASTER | code::FAILED => true,
-        // A new leader has no scheduler until that subscribes again. A missing app or job has the
-        // same code, and is final.
+        // A new leader has no scheduler until the scheduler resubscribes. A missing app or job has
+        // the same code, but is not retried.
         code::MISSING => ["No scheduler of ", "There is no scheduler of "]
             .iter()
             .any(|start| failure.message.starts_with(start)),
@@ -272,7 +272,7 @@ fn outcome(
     Ok(Failure::new(code, session.shown(&text)))
 }
 
-/// Returns the run once it has ended, and the id of its scheduler's framework.
+/// Waits for a run to finish. Returns it with the framework id of its scheduler.
 pub fn run(
     session: &mut Session<'_, '_>,
     of: &Scheduler,

@@ -27,7 +27,7 @@ const DAY_SECONDS: u64 = 24 * 3600;
 pub struct Changer<'c, 'a, 'w> {
     pub session: &'c mut Session<'a, 'w>,
     pub service: Service,
-    /// The volumes when the command began.
+    /// All volumes, as listed when the command started.
     pub all: &'c [Volume],
 }
 
@@ -77,7 +77,7 @@ impl Volume {
 fn retention(listed: &Value) -> String {
     let days = listed["keepSeconds"].as_u64().unwrap_or(0) / DAY_SECONDS;
     let time = counted(days.max(1) as usize, "days");
-    // A scheduler without this field always deletes early.
+    // A scheduler that lacks this field always deletes kept volumes early.
     let exception = match listed["reclaimsEarly"].as_bool() {
         Some(false) => "",
         Some(true) | None => ", but is deleted earlier if an app needs its disk space",
@@ -114,7 +114,7 @@ impl<'c> Changer<'c, '_, '_> {
         Ok(retention(&self.call("GET", "/v2/volumes", &Value::Null)?))
     }
 
-    /// The lines of a confirmation about the volumes that are replaced.
+    /// Describes the volumes that will be replaced, for the confirmation prompt.
     fn replacing(&mut self, volumes: &[&Volume]) -> Result<Vec<String>, Failure> {
         let for_a_time = self.how_it_is_kept()?;
         let mut effects = Vec::new();
@@ -189,7 +189,7 @@ impl<'c> Changer<'c, '_, '_> {
         attached.map(drop).map_err(|why| advised(&why, advice))
     }
 
-    /// The volumes that an app had when the command began, on agents that cannot be reached.
+    /// Returns the ids of the app's original volumes that are on unreachable agents.
     fn out_of_reach(&mut self, app: &str) -> BTreeSet<&'c str> {
         let own = attached(self.all, app);
         let mut agents = BTreeSet::from_iter(own.iter().map(|one| &one.agent_id));

@@ -112,7 +112,7 @@ struct Steps {
     consent: Consent,
 }
 
-/// All volumes of one instance. The scheduler writes the names in camel case.
+/// All volumes of one instance, as the scheduler reports them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all(deserialize = "camelCase"))]
 struct Volume {
@@ -137,10 +137,10 @@ struct Mounted {
     #[serde(rename(deserialize = "sizeMiB"))]
     size_mib: u32,
     persistence_id: String,
-    /// `None` unless its agent has measured it.
+    /// The space used. `None` until the agent has measured it.
     #[serde(rename(deserialize = "usedMiB"))]
     used_mib: Option<u64>,
-    /// What is wrong with its directory, if its data is missing.
+    /// Why the volume's data is missing, if it is.
     missing: Option<String>,
 }
 
@@ -179,7 +179,7 @@ impl Volume {
     }
 }
 
-/// A volume that its agent has yet to delete.
+/// A volume whose deletion is pending on its agent.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Deletion {
@@ -195,7 +195,7 @@ struct Listed {
     deleting: Vec<Deletion>,
 }
 
-/// Whether an app is the one that the flags name, or is in that group.
+/// Whether an app matches the app or group on the command line.
 fn is_chosen(app: &str, flags: &Flags) -> bool {
     let group = absolute(flags.app.as_deref().unwrap_or_default());
     format!("{app}/").starts_with(&format!("{}/", group.trim_end_matches('/')))
@@ -344,7 +344,7 @@ fn list(session: &mut Session<'_, '_>, mut all: Vec<Volume>, flags: &Flags) -> R
         is_number: matches!(title, "SIZE" | "USED"),
     };
     let heads = ["APP", "STATE", "AGENT", "SIZE", "USED", "KEPT UNTIL", "ID"].map(head);
-    // An id that was cut to fit the terminal would be of no use.
+    // Do not fit the table to the terminal, since a truncated id would be useless.
     let mut table = Table::new(heads.to_vec(), None, session.around.has_colour);
     let now = session.now();
     let rows = all.iter().map(|one| {

@@ -40,7 +40,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// The idle timeout while downloading an archive.
 const STALL: Duration = Duration::from_secs(120);
 
-/// The first bytes of compressed files, each with the program that unpacks them.
+/// Magic bytes of compression formats, each with the program that unpacks it.
 const COMPRESSIONS: [(&[u8], &str); 5] = [
     (b"\x1f\x8b", "gunzip"),
     (b"\x28\xb5\x2f\xfd", "unzstd"),
@@ -70,7 +70,7 @@ pub struct Save {
     force: bool,
 }
 
-/// A volume at its agent.
+/// The address of a volume on its agent.
 pub struct Endpoint {
     address: String,
     path: String,
@@ -110,7 +110,8 @@ impl Endpoint {
     {
         let sending = async {
             let wire = tepui_http::secure::connect(&self.address, &Expect::Agent).await?;
-            // The agent answers only when its disk has all data. A lost host is noticed by TCP.
+            // The agent responds only once all data is on disk, so rely on TCP timeouts to detect a
+            // lost host.
             let _ = TcpTimeouts::HTTP.apply(wire.tcp());
             let request = Request::builder().method(method).uri(&self.path);
             let request = request.body(body).map_err(io::Error::other)?;
@@ -120,7 +121,7 @@ impl Endpoint {
         sending.await.map_err(|error| self.broken(error))
     }
 
-    /// Repeats a request while the agent is not ready for it. Returns the body of a success.
+    /// Retries a request while the agent is not ready. Returns the body of the successful response.
     async fn settled(
         &self,
         send: impl AsyncFn() -> Result<Response<Incoming>, Failure>,
@@ -144,14 +145,14 @@ impl Endpoint {
         }
     }
 
-    /// Fails if the agent cannot begin to send the volume. A task may still use it.
+    /// Checks that the agent can start sending the volume, even while a task uses it.
     pub async fn check_readable(&self) -> Result<(), Failure> {
         let live = Endpoint {
             address: self.address.clone(),
             path: format!("{}&live=true", self.path),
         };
         let get = async || live.send("GET", Empty::new()).await;
-        // Only the status counts: files can vanish while their task runs, which ends an archive.
+        // Check only the status: a running task can delete files, which aborts the archive.
         live.settled(get).await.map(drop)
     }
 
@@ -180,9 +181,10 @@ impl Endpoint {
             size += chunk.len() as u64;
             write(chunk).await?;
         }
-        match reason.is_empty() && size > 0 {
-            true => Ok(size),
-            false => Err(self.broken(String::from_utf8_lossy(&reason))),
+        if reason.is_empty() && size > 0 {
+            Ok(size)
+        } else {
+            Err(self.broken(String::from_utf8_lossy(&reason)))
         }
     }
 
@@ -202,7 +204,7 @@ impl Endpoint {
                 }
             };
             tokio::select! {
-                // The agent refuses an archive that ends early, but the cause is known only here.
+                // Prefer the local error: the agent only sees a truncated archive, not its cause.
                 biased;
                 Err(failure) = read => Err(failure),
                 answer = self.send("PUT", Records::new(body)) => answer,
@@ -216,14 +218,14 @@ impl Endpoint {
 pub fn check_archive(path: &Path) -> Result<(), Failure> {
     let shown = path.display();
     let cannot_read = |error| unreadable(path, &error);
-    // The file is read again if the agent is not ready, which a pipe would not allow.
+    // Require a regular file, because it is reread if the agent is not ready.
     if !path.metadata().map_err(cannot_read)?.is_file() {
         return Err(failed(format!("{shown} is not a regular file")));
     }
     let mut header = Vec::new();
     let mut file = File::open(path).map_err(cannot_read)?.take(HEADER_BYTES);
     file.read_to_end(&mut header).map_err(cannot_read)?;
-    // A tar file begins with a name, which may look like any of these.
+    // Check for tar first: it starts with a file name, which could look like any magic bytes.
     if header.get(USTAR) == Some(b"ustar") {
         return Ok(());
     }
@@ -274,7 +276,7 @@ pub fn save(
     }
     let unwritable = |error: io::Error| failed(format!("cannot write {}: {error}", path.display()));
     match path.symlink_metadata() {
-        // The file is renamed into its place, which would replace a device or a link.
+        // The final rename would replace a device or a link, so refuse those.
         Ok(found) if !found.is_file() => {
             return Err(unwritable(io::Error::other("it is not a regular file")));
         }

@@ -55,13 +55,13 @@ fn bar_of_app(app: &App) -> Safe<String> {
     bar(parts, app.wanted())
 }
 
-/// Old instances are left out, because the bar shows the progress of the deployment.
+/// Draws a deployment's progress bar. Old instances are not counted.
 fn bar_of_step(app: &StepApp) -> Safe<String> {
     bar([app.serving, 0, 0], app.instances)
 }
 
 impl ListPage<'_> {
-    /// The groups of the apps on this page, each with its last slash.
+    /// The groups of the apps on this page, each with a trailing slash.
     fn groups(&self) -> Vec<&str> {
         let ids = self.view.items.iter().map(|app| app.id.as_str());
         let groups: BTreeSet<&str> = ids
@@ -133,7 +133,7 @@ impl Page<'_> {
         apps.any(|app| app.why.as_deref() == Some(why))
     }
 
-    /// The form that kills an instance. `None` if the caller cannot do that.
+    /// The URL of the form that kills an instance, or `None` if the caller cannot kill it.
     fn kill(&self, task_id: &str) -> Option<Safe<String>> {
         let framework_id = self.view.scheduler.framework_id.clone();
         let name = format!("{framework_id}/{task_id}");

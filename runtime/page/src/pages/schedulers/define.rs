@@ -10,7 +10,7 @@ use crate::schedulers::{self, Api, Change, Connection, Planned, Stop};
 use askama::Template;
 use serde::Serialize;
 
-/// The editor, with what its definition would do. The page's script reads this as JSON.
+/// The editor's state and the preview of its definition. The page's script reads this as JSON.
 #[derive(Serialize)]
 struct View {
     #[serde(flatten)]

@@ -78,9 +78,10 @@ impl CalendarPage<'_> {
 
     /// The line that marks the current time. Empty if the calendar shows another period.
     fn present(&self) -> String {
-        match (self.view.from..self.view.to).contains(&self.frame.now) {
-            true => format!("M{} 0v20", self.view.slot(self.frame.now)),
-            false => String::new(),
+        if (self.view.from..self.view.to).contains(&self.frame.now) {
+            format!("M{} 0v20", self.view.slot(self.frame.now))
+        } else {
+            String::new()
         }
     }
 

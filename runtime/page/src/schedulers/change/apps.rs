@@ -213,7 +213,7 @@ fn set_instances(definition: &mut Value, count: &Value) {
     }
 }
 
-/// The apps whose instances a dry run replaces.
+/// The apps whose instances the change would replace, according to its dry run.
 fn replaced(dry_run: &Reply) -> Result<Vec<String>, Refusal> {
     let DryRun { steps } = dry_run.read()?;
     let actions = steps.into_iter().flat_map(|step| step.actions);
@@ -284,7 +284,8 @@ fn describe(change: &Change, id: &str, current: Option<&Value>, call: Call) -> P
             {
                 old[key] = current[key].clone();
             }
-            // Only a number that is neither the defined one nor the current one is a change.
+            // The instance count only changes if it differs from both the defined and the current
+            // count.
             if old["autoscale"].is_object() && as_app(new)["instances"] == current["instances"] {
                 set_instances(&mut old, &current["instances"]);
             }

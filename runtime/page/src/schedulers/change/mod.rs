@@ -145,12 +145,12 @@ pub enum Change {
 pub struct Planned {
     #[serde(flatten)]
     pub preview: Preview,
-    /// Whether it leaves everything that exists as it is.
+    /// Whether the change only adds, and modifies nothing that exists.
     pub only_adds: bool,
     /// The first scheduled times of a job's schedule.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub next_runs: Vec<String>,
-    /// Names the keys of a definition that the scheduler will ignore.
+    /// A warning about the keys of a definition that the scheduler will ignore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
     /// The scheduler's warnings about settings that are valid, but probably unintended.
@@ -354,14 +354,14 @@ impl Plan {
         self.planned.preview.effects.push(effect.into());
     }
 
-    /// Sets what must still be the same when the operator confirms.
+    /// Records the state that must be unchanged when the operator confirms.
     fn expect(&mut self, state: &impl Hash) {
         let mut hasher = DefaultHasher::new();
         (&self.call.path, state).hash(&mut hasher);
         self.planned.preview.expect = format!("{:016x}", hasher.finish());
     }
 
-    /// Names the keys of `new` whose values differ from those of `old`, and what it removes.
+    /// Describes the settings that `new` changes or removes, compared with `old`.
     fn say_differences(&mut self, old: &Value, new: &Value) {
         let is_changed = |key: &&String| match (&old[*key], &new[*key]) {
             // The scheduler stores `uris` as `fetch`.
@@ -374,8 +374,8 @@ impl Plan {
         self.say_each(keys.flat_map(|key| below(key, [old, new], false)));
     }
 
-    /// Names the keys in which two stored definitions differ. Both have their defaults, so every
-    /// difference counts.
+    /// Describes the differences between two stored definitions. Both include their defaults, so
+    /// every difference counts.
     fn say_all_differences(&mut self, old: &Value, new: &Value) {
         let keys = different_keys(old, new).into_iter();
         self.say_each(keys.flat_map(|key| below(key, [old, new], true)));
@@ -417,9 +417,10 @@ impl Plan {
         let deployment = text("deploymentId");
         let first = body["deployments"][0]["id"].as_str().map(str::to_string);
         // Return no deployment if it is paused, or clients would wait for it indefinitely.
-        let deployment = match self.is_paused {
-            true => None,
-            false => self.continued.deployment.or(deployment).or(first),
+        let deployment = if self.is_paused {
+            None
+        } else {
+            self.continued.deployment.or(deployment).or(first)
         };
         Ok(Done {
             done,

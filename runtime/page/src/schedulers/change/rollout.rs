@@ -73,7 +73,7 @@ fn find(to: &mut Connection<'_>, name: &str) -> Result<Deployment, Stop> {
     Err(Refusal::NotFound(format!("{count} in progress for {id}."), next.to_string()).into())
 }
 
-/// Says what the `rollout` of a definition does when its instances are replaced.
+/// Describes how the definition's `rollout` affects the replacement of its instances.
 pub(super) fn say_course(plan: &mut Plan, id: &str, definition: &Value) {
     let rollout = &definition["rollout"];
     let time = |key: &str| rollout[key].as_f64().map(seconds);
@@ -91,9 +91,10 @@ pub(super) fn say_course(plan: &mut Plan, id: &str, definition: &Value) {
 pub(super) fn say_deadline(plan: &mut Plan, definition: &Value) {
     let rollout = &definition["rollout"];
     if let Some(time) = rollout["deadlineSeconds"].as_f64().map(seconds) {
-        let then = match rollout["autoRevert"] == false {
-            true => "the remaining old instances keep running",
-            false => "the app is rolled back to the last working version",
+        let then = if rollout["autoRevert"] == false {
+            "the remaining old instances keep running"
+        } else {
+            "the app is rolled back to the last working version"
         };
         plan.say(format!(
             "Fails if {time} pass without another new instance becoming ready. Then {then}."

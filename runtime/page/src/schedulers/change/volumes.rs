@@ -73,7 +73,7 @@ pub(super) fn plan(change: &Change, ids: &str, to: &mut Connection<'_>) -> Resul
     Ok(plan)
 }
 
-/// Says what becomes of the volumes of an app that is destroyed.
+/// Describes what happens to the volumes of an app that is destroyed.
 pub(super) fn say_fate(plan: &mut Plan, to: &mut Connection<'_>, wipe: bool) -> Result<(), Stop> {
     let volumes = match wipe {
         true => Volumes::default(),

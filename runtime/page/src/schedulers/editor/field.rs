@@ -136,10 +136,11 @@ impl Field {
         let removes = is_empty(&value);
         set(definition, &path, value);
         match (self.name, removes) {
-            // The other settings of a health check, or of an image, mean nothing without these.
+            // Clearing this field removes the whole health check or image, since its other settings
+            // mean nothing alone.
             ("health", true) => set(definition, &["healthChecks", "0"], Value::Null),
             ("image", true) => set(definition, &path[..path.len() - 1], Value::Null),
-            // The same holds for what the scheduler has added to `autoscale` and `rollout`.
+            // Likewise, remove the defaults that the scheduler added to `autoscale` and `rollout`.
             ("most", true) => set(definition, &["autoscale"], Value::Null),
             ("fewest", _) if text != "0" => {
                 set(definition, &["autoscale", "sleepAfterSeconds"], Value::Null);
@@ -183,7 +184,7 @@ fn reference(text: &str) -> Option<Value> {
     (value.as_object()?.len() == 1 && value["secret"].is_string()).then_some(value)
 }
 
-/// A list with one object for each word. Objects keep their other keys.
+/// Builds a list with one object per word. Existing objects keep their other keys.
 fn items(before: Option<&Value>, key: &str, text: &str) -> Value {
     let before = before
         .and_then(Value::as_array)
@@ -193,9 +194,10 @@ fn items(before: Option<&Value>, key: &str, text: &str) -> Value {
         let in_place = before.get(index);
         let moved = before.iter().take(100).find(|item| item[key] == *word);
         // If the list has the same length, a word was edited. Otherwise one was added or removed.
-        let old = match words.len() == before.len() {
-            true => in_place,
-            false => in_place.filter(|item| item[key] == *word).or(moved),
+        let old = if words.len() == before.len() {
+            in_place
+        } else {
+            in_place.filter(|item| item[key] == *word).or(moved)
         };
         let mut item = match old.filter(|item| item.is_object()) {
             Some(item) => item.clone(),

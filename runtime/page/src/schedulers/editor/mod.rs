@@ -53,7 +53,8 @@ pub(super) fn is_empty(value: &Value) -> bool {
     }
 }
 
-/// The JSON with the keys of the form first, and in its order. The others are mostly defaults.
+/// Formats the JSON with the form's keys first, in the form's order. The other keys are mostly
+/// defaults.
 fn in_order(api: Api, definition: &Value) -> String {
     let place = |key: &str| {
         let is_own = |field: &Field| field.pointer.split('/').nth(1) == Some(key);

@@ -16,7 +16,7 @@ pub(super) fn line(volume: &Value) -> String {
     }
 }
 
-/// The volume of a line. One that was not edited keeps the keys that its line does not show.
+/// Parses one line into a volume. An unedited volume keeps the keys that its line does not show.
 pub(super) fn volume(text: &str, before: Option<&Value>) -> Value {
     let mut before = before.and_then(Value::as_array).into_iter().flatten();
     if let Some(same) = before.find(|volume| line(volume) == text) {

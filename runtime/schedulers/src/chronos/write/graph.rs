@@ -1,4 +1,4 @@
-//! The graph of parents and children. Names contain neither quotes nor commas.
+//! The job dependency graph. Job names contain no quotes or commas, so they need no escaping.
 
 use super::{TEXT, list, status};
 use axum::response::Response;

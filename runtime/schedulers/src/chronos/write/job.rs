@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use tepui_core::time::Wall;
 use tepui_jobs::{JobStatus, format_utc};
 
-/// `default_user` is shown for a job that names no user.
+/// Formats a job. `default_user` is shown if the job specifies no user.
 pub fn job(status: &JobStatus, default_user: &str) -> Value {
     let mut shown = tepui_formats::chronos::write::definition(status.job(), default_user);
     let counters = status.counters();

@@ -16,7 +16,8 @@ pub fn last_result(status: &JobStatus) -> &'static str {
     }
 }
 
-/// As [`last_result`], but `missed` if the last scheduled time was missed. Chronos ignores those.
+/// Like [`last_result`], but returns `missed` if the last scheduled time was missed, which Chronos
+/// does not report.
 pub fn last_outcome(status: &JobStatus) -> &'static str {
     match status.history().next().map(|last| &last.outcome) {
         Some(Outcome::Missed(_)) => "missed",

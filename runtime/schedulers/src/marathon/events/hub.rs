@@ -93,14 +93,14 @@ impl Hub {
         self.state.lock().streams.remove(&id);
     }
 
-    /// Ends all streams, because their events may have a gap. Clients read the state again when
-    /// they reconnect.
+    /// Closes all streams, because they may have missed events. Clients reread the state when they
+    /// reconnect.
     pub fn close_streams(&self) {
         let streams = std::mem::take(&mut self.state.lock().streams);
         streams.values().for_each(|(_, mailbox, _)| mailbox.close());
     }
 
-    /// Sends further events to exactly these URLs.
+    /// Replaces the set of callback URLs.
     pub fn set_callbacks(&self, urls: &[String], http: &Arc<Http>) {
         let callbacks = &mut self.state.lock().callbacks;
         callbacks.retain(|url, (_, task)| {

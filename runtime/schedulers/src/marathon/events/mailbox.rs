@@ -5,9 +5,9 @@ use parking_lot::Mutex;
 use std::collections::VecDeque;
 use tokio::sync::Notify;
 
-/// The limit is in bytes because one step may cause 10,000 events, which a fast reader must
-/// survive. Subscribers share the bytes of an event, so the limit is not multiplied by their number
-/// unless they ask for different events.
+/// The mailbox's capacity. It is in bytes because one step may emit 10,000 events, which must not
+/// overflow a fast reader. Subscribers share each event's bytes, so total memory only multiplies if
+/// they request different events.
 pub const BYTES_MAX: usize = 16 << 20;
 
 /// A bounded queue with one reader.

@@ -28,7 +28,7 @@ pub struct Import<'a> {
     here: Definitions,
 }
 
-/// A definition to send, and the row for it if it is accepted.
+/// A definition to send, and the table row to print if it is accepted.
 type Change = (Value, Row);
 
 impl<'a> Import<'a> {
@@ -102,8 +102,8 @@ impl<'a> Import<'a> {
         let keep = |row: &Row| {
             let here = self.here.apps.get(&row.name)?;
             let source = self.source.apps.get(&row.name)?;
-            // A partial update would need a request of its own, and dependencies order the start
-            // only within one request. So the definition here is sent back whole.
+            // Send the whole existing definition back. A partial update would need a separate
+            // request, and dependencies only order the start within one request.
             let mut app = definition_of(here)?;
             app["instances"] = json!(instances_of(source));
             let note = format!("kept the definition here: {}", row.note);

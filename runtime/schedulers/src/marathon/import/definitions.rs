@@ -41,8 +41,8 @@ impl Definitions {
         Some(all)
     }
 
-    /// An application for each service port. Ports that the same application also has in `source`
-    /// are left out: they were imported, and may be shared on purpose.
+    /// Maps each service port to its app. Omits ports that the same app also has in `source`, since
+    /// those were imported and may be shared on purpose.
     pub fn own_ports(&self, source: &Definitions) -> BTreeMap<u64, &str> {
         let mut owners = BTreeMap::new();
         for (id, app) in &self.apps {

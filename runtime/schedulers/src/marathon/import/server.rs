@@ -25,7 +25,7 @@ impl Source {
         })
     }
 
-    /// The content of the file, or the server's answer for the first of `paths` that it has.
+    /// Reads the file, or the first of `paths` that exists on the server.
     pub(crate) async fn read(&self, paths: &[&str]) -> Result<Value, String> {
         match self {
             Source::Server(server) => server.get(paths).await,
@@ -71,7 +71,7 @@ impl Server {
         Server { http, ..self }
     }
 
-    /// The answer for the first of `paths` that the server has.
+    /// Fetches the first of `paths` that exists on the server.
     pub(crate) async fn get(&self, paths: &[&str]) -> Result<Value, String> {
         let mut problems = Vec::new();
         for path in paths {
@@ -157,7 +157,7 @@ fn reason(status: StatusCode, body: &[u8]) -> String {
         .flatten()
         .map(|detail| {
             let path = detail["path"].as_str().unwrap_or_default();
-            // Applications are sent in lists. Their position there means nothing to the user.
+            // Strip the app's index in the request's list, which means nothing to the user.
             let within = path
                 .strip_prefix("/(")
                 .and_then(|rest| rest.split_once(')'));

@@ -100,13 +100,13 @@ impl Prober {
         if let Some(outcome) = self.probe(&target).await {
             let id = probe.id.clone();
             let result = tepui_services::Request::Probed(ProbeResult { id, outcome });
-            // The next leader makes its own probes.
+            // Ignore errors: if leadership changed, the next leader runs its own probes.
             let _ = instance.ask(result).await;
         }
     }
 
-    /// `None` if this host has no socket left. That must not count against the task, or an
-    /// overloaded leader would kill healthy tasks.
+    /// Runs one probe. Returns `None` if this host has run out of sockets. That must not count as a
+    /// failure, or an overloaded leader would kill healthy tasks.
     async fn probe(&self, target: &Target<'_>) -> Option<ProbeOutcome> {
         let probe = async {
             Some(match tepui_http::dial((target.host, target.port)).await {

@@ -65,7 +65,7 @@ impl Route {
     pub fn of(path: &str) -> Option<Route> {
         let path = unescaped(&path.replace('+', "%2B"));
         let segments: Vec<&str> = path.split('/').filter(|part| !part.is_empty()).collect();
-        // `..` would lead out of a group, past a proxy that allows only that group's path.
+        // `..` could escape a group, bypassing a proxy that allows only that group's path.
         if segments.iter().any(|part| matches!(*part, "." | "..")) {
             return None;
         }
@@ -153,8 +153,8 @@ impl Route {
         }
     }
 
-    /// The route for a method other than `GET` and `HEAD`. A group's list of applications can only
-    /// be read, so its path then names a group that is called `apps`.
+    /// The route for a method other than `GET` or `HEAD`. A group's app list is read-only, so for
+    /// changes a trailing `apps` means a group with that name.
     pub fn for_change(self) -> Route {
         match self {
             Route::GroupApps(id) => Route::Group(format!("{}/apps", id.trim_end_matches('/'))),

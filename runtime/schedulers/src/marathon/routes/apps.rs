@@ -196,7 +196,8 @@ pub async fn update(call: &Call, id: &str, mode: Mode) -> Answer {
     let (app, only_scales) = app.await?;
     let apps = vec![app];
     let changed = call.change(PendingChange::Updates { apps, mode }).await?;
-    // The definition may have this number already, while autoscaling has chosen another one.
+    // The definition may already have this count while the autoscaler has chosen another, so
+    // rescale explicitly.
     let scaled = changed.apps.iter().find(|one| one.app.autoscale.is_some());
     if only_scales
         && call.is_dry_run() == Ok(false)

@@ -97,18 +97,19 @@ impl Call {
     /// Rejects `dryRun` on requests that do not support it. Ignoring it would make the very change
     /// that the client wants to avoid.
     pub fn refuse_dry_run(&self) -> Result<(), Error> {
-        match self.is_dry_run()? {
-            true => Err(Error::bad_request(
+        if self.is_dry_run()? {
+            Err(Error::bad_request(
                 "This request has no dry run. Remove 'dryRun'.",
-            )),
-            false => Ok(()),
+            ))
+        } else {
+            Ok(())
         }
     }
 
     /// Makes a change with the request's parameters `force` and `dryRun`.
     pub async fn change(&self, change: impl Into<PendingChange>) -> Result<Changed, Error> {
         let change = change.into();
-        // Marathon's default differs for this one request.
+        // In Marathon, this one request has a different default for `force`.
         let deletes_app = matches!(change, PendingChange::Complete(Change::DeleteApp(_)));
         let force = self.query.flag("force", deletes_app)?;
         let dry_run = self.is_dry_run()?;
@@ -231,15 +232,15 @@ impl Call {
         let removes = matches!(change, Change::DeleteApp(_) | Change::DeleteGroup(_));
         let wipes = removes && self.query.flag("wipe", false)? && !self.is_dry_run()?;
         let changed = self.change(change).await?;
-        // Without steps nothing was removed, and the version is that of an earlier change.
+        // Without steps, nothing was removed, and the version belongs to an earlier change.
         if wipes && !changed.deployment.steps.is_empty() {
             (self.ask(Request::WipeRemoved(changed.deployment.version))).await?;
         }
         self.deployed(&changed, None, None)
     }
 
-    /// The answer to a change. `created` is the path of what it has created. The default `body`
-    /// names the deployment.
+    /// Builds the response to a change. `created` is the path of the created resource. The default
+    /// `body` identifies the deployment.
     pub fn deployed(
         &self,
         changed: &Changed,
@@ -263,7 +264,7 @@ impl Call {
                     if changed.is_unchanged {
                         json.put("unchanged", true);
                     }
-                    // The answer for a pod has no other place for its deployment.
+                    // A pod's response body has no field for the deployment, so use a header.
                     if !is_dry_run && changed.apps.iter().any(|one| one.app.pod.is_some()) {
                         deployment::started(json, plan);
                     }
@@ -329,14 +330,14 @@ pub async fn aside<T: Send + 'static>(
     })
 }
 
-/// The setting that a change adds, and that the release 0.2.0 cannot follow.
+/// Returns a setting that the change adds and that release 0.2.0 does not support.
 fn setting_added_in_0_3(before: Option<&App>, after: &App) -> Option<&'static str> {
     let has_min_uptime = |app: &App| app.rollout.min_uptime.is_some();
     let is_added = has_min_uptime(after) && !before.is_some_and(has_min_uptime);
     is_added.then_some("minUptimeSeconds")
 }
 
-/// The first setting that a change adds, and that a release before 0.2.0 cannot follow.
+/// Returns the first setting that the change adds and that releases before 0.2.0 do not support.
 fn added_setting(before: Option<&App>, after: &App) -> Option<&'static str> {
     let sizes = |app: &App| (app.cpus, app.mem, app.disk, app.persistent_volumes());
     // An earlier release would kill the task, and the resized task would never fit its reservation.

@@ -20,12 +20,13 @@ pub fn leader(api: &Api) -> Answer {
 
 /// For load balancers that send requests only to the leader.
 pub fn leads(api: &Api) -> Answer {
-    match api.instance.leads() {
-        true => leader(api),
-        false => Err(Error::new(
+    if api.instance.leads() {
+        leader(api)
+    } else {
+        Err(Error::new(
             StatusCode::SERVICE_UNAVAILABLE,
             "This instance is not the leader.",
-        )),
+        ))
     }
 }
 

@@ -95,9 +95,10 @@ pub async fn as_json(api: &Api) -> Response {
         value,
     } in collect(api).await
     {
-        match name.ends_with(".counter") {
-            true => counters.insert(name.to_owned(), json!({ "count": value })),
-            false => gauges.insert(name.to_owned(), json!({ "value": value })),
+        if name.ends_with(".counter") {
+            counters.insert(name.to_owned(), json!({ "count": value }))
+        } else {
+            gauges.insert(name.to_owned(), json!({ "value": value }))
         };
         if let Some(name) = old_name {
             gauges.insert(format!("{OLD}.{name}"), json!({ "value": value }));

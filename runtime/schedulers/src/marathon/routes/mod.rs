@@ -1,6 +1,6 @@
-//! What each request does.
+//! The request handlers.
 //!
-//! A handler takes a snapshot in the scheduler's loop, and writes its JSON afterwards.
+//! A handler takes a snapshot inside the scheduler's loop, and formats the JSON outside it.
 
 mod apps;
 mod balancers;

@@ -163,7 +163,8 @@ impl Call {
         decided.map_err(|refusal| forbidden(refusal.message))
     }
 
-    /// Audits a request that the gate has let through for administrators only.
+    /// Requires and audits administrator permission, for a request that the gate has already
+    /// restricted to administrators.
     pub fn require_admin(&self) -> Result<(), Error> {
         let decided = self.caller.decide(Action::Administer, &Object::CLUSTER);
         decided.map_err(|refusal| forbidden(refusal.message))
@@ -173,7 +174,7 @@ impl Call {
         match tasks {
             Selection::Task(id, _) | Selection::App { id, .. } => self.require(action, id),
             Selection::Tasks(ids) => ids.iter().try_for_each(|task| {
-                // An id of another form names no task.
+                // An id in any other format matches no task, so there is nothing to check.
                 PathId::of_task(task).map_or(Ok(()), |id| self.require(action, &id))
             }),
         }

@@ -54,7 +54,7 @@ pub async fn change(call: &Call, adds: bool) -> Answer {
         answer
     });
     stored.await.map_err(|_| Unavailable::Unconfirmed)???;
-    // The event goes to other subscribers, which must not learn the password.
+    // Strip the password, because the event goes to other subscribers.
     let url = tepui_http::split_login(url).0;
     let at = write::now();
     let keys = |json: &mut Object<'_>| {

@@ -68,8 +68,8 @@ fn setback(json: &mut Object<'_>, view: &AppView, last: &Setback) {
     json.put_some("secretWarning", view.secret_warning.as_ref());
 }
 
-/// Whether the app's last deployment has failed and the app was not changed since, or a secret
-/// that has made one fail was not corrected.
+/// Whether the app's last deployment failed and the app is unchanged since, or a secret that caused
+/// a failure has not been corrected.
 pub fn has_failed_deployment(view: &AppView) -> bool {
     let is_open = view.setback.iter().any(|last| {
         let has_failed = matches!(last.outcome, Outcome::Failed | Outcome::Reverted(_));

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tepui_services::{Action, AppDifference, Definition, Deployment, DeploymentView, PathId};
 
-/// The plan of a deployment of more apps has no definitions. It is repeated in several events, and
-/// would exceed what may wait for a subscriber.
+/// Above this many apps, a deployment's plan omits the definitions. The plan is repeated in several
+/// events, and would overflow a subscriber's mailbox.
 const PLAN_APPS_MAX: usize = 200;
 
 /// The answer to a change.

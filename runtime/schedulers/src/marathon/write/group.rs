@@ -23,8 +23,8 @@ pub fn group(
         Vec::new()
     };
     json.objects("pods", pods, |json, one| pod::definition(json, one));
-    // An empty list in place of one that was not requested would remove the members if the client
-    // sent the answer back.
+    // Omit a list that was not requested. An empty list would delete the members if the client
+    // posted the response back.
     if embed.apps {
         json.objects("apps", of_kind(false), |json, definition| {
             app(json, definition);

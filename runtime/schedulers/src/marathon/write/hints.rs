@@ -19,7 +19,7 @@ pub struct Advice {
 }
 
 impl Advice {
-    /// `root` and `apps` are all that the scheduler has.
+    /// Computes the hints. `root` and `apps` must be the scheduler's complete state.
     pub fn of(root: &Group, apps: &[AppView], context: &Context) -> Advice {
         let failing = apps
             .iter()

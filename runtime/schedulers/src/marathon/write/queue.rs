@@ -16,9 +16,10 @@ pub fn entry(json: &mut Object<'_>, entry: &QueueEntry, with_offers: bool, with_
         json.put("overdue", entry.delay_left.is_zero());
     });
     json.put("since", Timestamp(why.since));
-    match entry.definition.app.pod.is_some() && !with_tepui {
-        true => json.object("pod", |json| pod::definition(json, &entry.definition)),
-        false => json.object("app", |json| app::queued(json, &entry.definition)),
+    if entry.definition.app.pod.is_some() && !with_tepui {
+        json.object("pod", |json| pod::definition(json, &entry.definition))
+    } else {
+        json.object("app", |json| app::queued(json, &entry.definition))
     }
     json.object("processedOffersSummary", |json| {
         json.put("processedOffersCount", why.processed_offers);

@@ -59,7 +59,7 @@ pub fn unknown(view: &AppView) -> impl Iterator<Item = &Arc<Task>> {
     tasks.filter(|task| task.state() == TaskState::Unknown)
 }
 
-/// The scheduler's `own` reason, after a sentence about the unknown tasks if there are any.
+/// The scheduler's `own` reason, preceded by a sentence about any tasks in an unknown state.
 pub fn why(view: &AppView, own: Option<&str>) -> Option<String> {
     let hosts: BTreeSet<&str> = unknown(view).map(|task| &*task.agent.hostname).collect();
     if hosts.is_empty() {

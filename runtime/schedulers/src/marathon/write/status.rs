@@ -11,7 +11,7 @@ use tepui_services::{AppView, Failure, LoadView, PathId, RolloutView, Services, 
 /// How long a failure counts as recent. The masters use the same period.
 const LATELY_MILLIS: i64 = 10 * 60 * 1000;
 
-/// What an answer with apps needs beside their views.
+/// The extra data needed to format apps, besides their views.
 #[derive(Clone, Debug)]
 pub struct Context {
     embed: Embed,
@@ -35,7 +35,8 @@ impl Context {
     pub fn read(services: &Services, now: Now, embed: Embed, apps: &[AppView]) -> Context {
         let mut unsettled = BTreeMap::new();
         if embed.tepui {
-            // The queue bounds its work over all apps. `why` examines all agents for each one.
+            // For many apps, use the queue, whose total work is bounded. `why` examines every agent
+            // for each app.
             let queue = match apps {
                 [one] => Vec::from_iter(services.queue_entry(now, &one.definition.app.id)),
                 _ => services.queue(now),
@@ -94,7 +95,7 @@ impl Context {
         }
     }
 
-    /// About how many bytes these apps take.
+    /// Estimates the size of these apps' JSON, in bytes.
     pub fn size(&self, apps: &[AppView]) -> usize {
         let reads_tasks = self.embed.tasks || self.embed.task_stats || self.embed.tepui;
         let tasks: usize = if reads_tasks {

@@ -8,8 +8,8 @@ use tepui_formats::TaskIdParts;
 use tepui_services::{App, AppView, Health, KillCause, ReadinessResult, Task};
 use tepui_workload::{CheckResult, Container};
 
-/// `current` is the latest definition of the task's app: its service ports may have changed without
-/// a restart.
+/// Writes a task. `current` is its app's latest definition, whose service ports may have changed
+/// without a restart.
 pub fn task(json: &mut Object<'_>, task: &Task, current: &App, with_tepui: bool) {
     let own = &*task.definition.app;
     json.put("id", task.id.as_str());
@@ -92,7 +92,7 @@ pub fn instance_id(task_id: &TaskId) -> String {
     }
 }
 
-/// The instance of a pod has the id by which it is killed.
+/// The id of a task's instance. For a pod, this is the id used to kill it.
 pub fn instance_of(task: &Task) -> String {
     match task.containers.is_empty() {
         true => instance_id(&task.id),

@@ -1,4 +1,4 @@
-//! What a move or a restore checks before it changes anything.
+//! The checks that a move or restore runs before it changes anything.
 
 use super::{Changer, Volume, read_app};
 use crate::act::service::{after, app_path, failed};
@@ -16,14 +16,14 @@ use tepui_plan::cluster::{Constraint, Machine};
 const RECONNECT: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// What a new volume needs on its agent.
+/// The resources that a new volume requires on its agent.
 pub struct Demand<'a> {
     pub app: &'a str,
-    /// The app as the scheduler writes it.
+    /// The app's JSON from the scheduler.
     pub definition: &'a Value,
-    /// Whether an instance will start there that needs its own CPUs and memory.
+    /// Whether an instance will start on the agent and need additional CPUs and memory.
     pub starts_instance: bool,
-    /// The spares that are wiped first.
+    /// The spare volumes that are wiped first, which frees their space.
     pub wiped: &'a [&'a Volume],
 }
 
@@ -66,7 +66,7 @@ impl Changer<'_, '_, '_> {
         Ok(found)
     }
 
-    /// `None` if the masters have no agent with this id.
+    /// Looks up an agent. Returns `None` if the masters do not list it.
     pub(super) fn agent(&mut self, id: &str) -> Result<Option<AgentRow>, Failure> {
         let path = format!("agents/{}", encoded(id));
         match self.session.view::<AgentDetail>(&path) {
@@ -107,7 +107,7 @@ impl Changer<'_, '_, '_> {
         }
     }
 
-    /// Refuses an agent that certainly cannot take the volume and its instance.
+    /// Fails if the agent certainly cannot hold the volume and its instance.
     pub(super) fn refuse_unfit(
         &mut self,
         agent: &AgentRow,
@@ -126,7 +126,7 @@ impl Changer<'_, '_, '_> {
         demand: &Demand<'_>,
     ) -> Result<(), Failure> {
         let mut free = agent.total.without(&agent.given);
-        // A stopped instance keeps its CPUs and memory.
+        // A stopped instance keeps its reservation of CPUs and memory.
         for volume in self.all {
             if volume.state == "idle" && volume.agent_id == *agent.agent_id {
                 let stopped = read_app(self.session, &mut self.service, &volume.app_id)?;
@@ -150,8 +150,8 @@ impl Changer<'_, '_, '_> {
     }
 }
 
-/// The scheduler starts an instance on its volume wherever the other instances are, so only the
-/// agent's own attributes count.
+/// Fails if the agent violates the app's attribute constraints. Constraints on other instances are
+/// ignored, because the scheduler always starts an instance where its volume is.
 fn refuse_by_constraints(agent: &AgentRow, demand: &Demand<'_>) -> Result<(), Failure> {
     let mut attributes = BTreeMap::new();
     for (name, value) in agent.attributes.iter() {

@@ -31,7 +31,7 @@ pub struct Leftovers<'v> {
 pub struct Attempt {
     pub waiter: Waiter,
     pub progress: Progress,
-    /// `None` if the user's settings cannot be written.
+    /// The progress file. `None` if the user's settings directory is not writable.
     record: Option<Record>,
 }
 
@@ -93,12 +93,13 @@ impl Attempt {
     /// describes.
     pub fn store(&mut self) {
         if let Some(record) = &mut self.record {
-            // The command can do its work without a record, and has printed how to clean up.
+            // Ignore errors: the command works without a record, and has printed how to clean up.
             let _ = record.store(&self.progress);
         }
     }
 
-    /// Records the app's version while it is scaled down, or `None` before the command changes it.
+    /// Records the version of the scaled-down app. Pass `None` before the command changes the app
+    /// again.
     pub fn store_version(&mut self, version: Option<&str>) {
         if let Some(stopped) = &mut self.progress.stopped {
             stopped.version = version.map(str::to_owned);
@@ -137,7 +138,7 @@ impl<'c> Changer<'c, '_, '_> {
             }
             if let Some(stopped) = progress.stopped {
                 let current = read_app(self.session, &mut self.service, app)?;
-                // After any change by a user, the number of instances is that user's choice.
+                // If a user has changed the app since, respect their instance count.
                 let is_unchanged = (stopped.version.iter()).all(|one| *one == current.version);
                 if is_unchanged && stopped.explains(current.instances) {
                     leftovers.stopped = Some(stopped);

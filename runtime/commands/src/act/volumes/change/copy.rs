@@ -31,7 +31,8 @@ struct Move<'v> {
     target: AgentRow,
     /// The app's number of instances when the command began.
     instances: u32,
-    /// `None` if the volume's instance does not run, and is not started afterwards.
+    /// How the app is scaled down. `None` if the volume's instance is not running, in which case it
+    /// is not started afterwards.
     stopped: Option<Stopped>,
     force: bool,
 }
@@ -100,7 +101,8 @@ impl<'c> Changer<'c, '_, '_> {
             (None, Some(volume)) => self.target(&volume.agent_id, &volume.place(), "--agent")?,
             (None, None) => return Err(failed(format!("{app} has no volume yet: add --agent"))),
         };
-        // On the same agent, the instance gets the CPUs and memory of the one that it replaces.
+        // On the same agent, the new instance reuses the CPUs and memory of the one that it
+        // replaces.
         let stays = replaced.iter().any(|one| one.agent_id == *target.agent_id);
         let runs = instances(&definition) > 0 || leftovers.stopped.is_some();
         let demand = Demand {
@@ -157,7 +159,7 @@ impl<'c> Changer<'c, '_, '_> {
         done(self.session, steps.consent, &text)
     }
 
-    /// For a move that has nothing to copy, for example because it was killed after its copy.
+    /// Only cleans up, for a move with nothing left to copy, such as one killed after its copy.
     fn only_clean_up(
         &mut self,
         app: &str,
@@ -313,7 +315,7 @@ impl<'c> Changer<'c, '_, '_> {
         Ok(())
     }
 
-    /// Scales the app down so that no task is or will be on the volume.
+    /// Scales the app down so that no task uses the volume, or can start on it.
     fn scale_down(&mut self, order: &Move<'_>) -> Result<(), Failure> {
         let app = &order.old.app_id;
         let mut instances = order.instances;

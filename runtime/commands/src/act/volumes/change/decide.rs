@@ -70,7 +70,8 @@ impl<'c> Changer<'c, '_, '_> {
         let taken = self.taken(name)?;
         let app = &taken[0].app_id;
         let is_unknown = taken[0].state == "unknown";
-        // The other volumes of the app may belong to its other instances.
+        // Replace nothing in this case, since the app's other volumes may belong to its other
+        // instances.
         let replaced = match is_unknown && named.is_empty() && self.lacks_volume(app) {
             true => Vec::new(),
             false => self.replaced(app, named, taken.len())?,
@@ -164,11 +165,12 @@ impl<'c> Changer<'c, '_, '_> {
             return Ok(());
         }
         self.destroy(id)?;
-        let text = match self.is_deleted(volume) {
-            true => format!("Wiped {id}."),
-            false => format!(
+        let text = if self.is_deleted(volume) {
+            format!("Wiped {id}.")
+        } else {
+            format!(
                 "{id} is not deleted yet: that happens when the agent on {place} is in use again."
-            ),
+            )
         };
         done(self.session, consent, &text)
     }

@@ -21,7 +21,7 @@ const BYTES_MAX: u64 = 1 << 20;
 pub struct Progress {
     pub framework_id: String,
     pub app: String,
-    /// What is copied into the spare. `None` if the command only cleans up.
+    /// The source of the data in the spare volume. `None` if the command only cleans up.
     pub source: Option<Source>,
     pub spare: Option<String>,
     pub stopped: Option<Stopped>,
@@ -66,13 +66,13 @@ impl Record {
         let new = tempfile::Builder::new()
             .prefix(PREFIX)
             .tempfile_in(directory)?;
-        // Other commands ignore the file while it is empty, so they never take this lock first.
+        // Other commands ignore an empty file, so none of them can take this lock first.
         new.as_file().lock()?;
         let (file, path) = new.keep()?;
         Ok(Record { file, path })
     }
 
-    /// The records of an app whose commands no longer run.
+    /// Returns an app's records whose commands are no longer running.
     pub fn abandoned(directory: &Path, framework_id: &str, app: &str) -> Vec<(Record, Progress)> {
         let mut found = Vec::new();
         for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
@@ -91,7 +91,7 @@ impl Record {
     fn take_over(path: PathBuf) -> Option<(Record, Progress)> {
         let file = File::options().append(true).open(&path).ok()?;
         file.try_lock().ok()?;
-        // Its command may have made further steps, or completed, before it released the lock.
+        // The record's command may have progressed or finished before it released the lock.
         if file.metadata().ok()?.nlink() == 0 {
             return None;
         }
@@ -100,7 +100,7 @@ impl Record {
     }
 
     pub fn store(&mut self, progress: &Progress) -> io::Result<()> {
-        // The line break comes first, because an earlier line may be incomplete.
+        // Write the newline first, in case the previous line is incomplete.
         let line = format!("\n{}", serde_json::to_string(progress)?);
         self.file.write_all(line.as_bytes())?;
         self.file.sync_data()
@@ -124,7 +124,7 @@ fn read(path: &Path) -> Option<Progress> {
 mod tests {
     use super::*;
 
-    /// Users have such files, so every later release must read them.
+    /// A record as stored by a release. Every later release must be able to read it.
     const STORED: &str = concat!(
         "\n",
         r#"{"framework_id":"f","app":"/db","source":{"file":"/db.tar"},"spare":null,"#,

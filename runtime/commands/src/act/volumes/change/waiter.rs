@@ -75,5 +75,5 @@ impl Waiter {
     }
 }
 
-/// The result, or the reason to wait longer.
+/// The outcome of one poll: the result, or the reason to keep waiting.
 type Looked<T> = Result<ControlFlow<T, String>, Failure>;
