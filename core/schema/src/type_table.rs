@@ -3,7 +3,8 @@
 use super::text::{ALL, Kind, Schema};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The encoding of one place in a type. A place is identified by its index in [`TypeTable::shapes`].
+/// The encoding of one place in a type. A place is identified by its index in
+/// [`TypeTable::shapes`].
 #[derive(Clone, Debug)]
 enum Shape {
     Unknown,

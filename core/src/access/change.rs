@@ -129,8 +129,7 @@ fn check_list(list: &[String]) -> ApplyResult {
     let fits = |entry: &String| (1..=NAME_BYTES_MAX).contains(&entry.len());
     require(list.len() <= PATTERNS_MAX && list.iter().all(fits), || {
         format!(
-            "a list can have at most {PATTERNS_MAX} entries, each of 1 to {NAME_BYTES_MAX} \
-                 bytes"
+            "a list can have at most {PATTERNS_MAX} entries, each of 1 to {NAME_BYTES_MAX} bytes"
         )
     })
 }

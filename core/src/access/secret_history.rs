@@ -24,8 +24,8 @@ impl Access {
         history
     }
 
-    /// Erases the oldest previous values of all secrets until the rest fits in `available` bytes, so
-    /// that a history never causes a new value to be rejected.
+    /// Erases the oldest previous values of all secrets until the rest fits in `available` bytes,
+    /// so that a history never causes a new value to be rejected.
     pub(super) fn trim_histories(&mut self, available: usize) {
         let previous = self.secrets.values().flat_map(|one| one.history.values());
         let mut bytes: usize = previous.map(|value| value.bytes.0.len()).sum();
@@ -49,6 +49,7 @@ impl Access {
                 bytes -= value.bytes.0.len();
             }
         }
+        debug_assert!(bytes <= available, "an empty history always fits");
     }
 
     pub(super) fn reseal(&mut self, name: &str, version: u64, value: &Sealed) {

@@ -118,7 +118,7 @@ impl AgentNode {
         };
         self.persist(write, cx);
         if polite {
-            self.tell(container_id, Event::Shutdown, cx);
+            self.send_to_executor(container_id, Event::Shutdown, cx);
             let grace = own_grace.unwrap_or(self.config.executor_shutdown_grace);
             let timer = Timer::Executor(container_id.clone());
             self.timers.set(timer, cx.now.mono + grace);
@@ -301,9 +301,9 @@ impl AgentNode {
             };
             match self.registration.link {
                 Link::Asking(_) => self.registration.untold_exits.push(message),
-                _ => self.tell_master(message, cx),
+                _ => self.send_to_master(message, cx),
             }
         }
-        self.tell_if_empty(cx);
+        self.report_if_drained(cx);
     }
 }

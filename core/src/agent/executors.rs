@@ -111,7 +111,7 @@ impl AgentNode {
         let framework_id = run.framework_id.clone();
         let executor_id = run.executor_id.clone();
         if run.state == ExecutorState::Terminating {
-            self.tell(container_id, Event::Shutdown, cx);
+            self.send_to_executor(container_id, Event::Shutdown, cx);
             self.finish_recovery_early(cx);
             return;
         }
@@ -122,7 +122,7 @@ impl AgentNode {
             if !is_live.contains(task_id) {
                 let task_id = TaskId::clone(task_id);
                 let grace = None;
-                self.tell(container_id, Event::Kill { task_id, grace }, cx);
+                self.send_to_executor(container_id, Event::Kill { task_id, grace }, cx);
             }
         }
         let mut unseen = Vec::new();
@@ -137,7 +137,7 @@ impl AgentNode {
                 (true, Some(_)) => self.kill_unlaunched(&framework_id, &task_id, cx),
                 (false, Some(kill)) => {
                     let grace = kill.grace;
-                    self.tell(container_id, Event::Kill { task_id, grace }, cx);
+                    self.send_to_executor(container_id, Event::Kill { task_id, grace }, cx);
                 }
                 (false, None) => {}
             }
@@ -196,12 +196,17 @@ impl AgentNode {
                 },
                 _ => Event::LaunchGroup { tasks: infos },
             };
-            self.tell(container_id, event, cx);
+            self.send_to_executor(container_id, event, cx);
         }
     }
 
     /// Sends an event to an executor if it is connected.
-    pub(super) fn tell(&mut self, container_id: &ContainerId, event: Event, cx: &mut Context<'_>) {
+    pub(super) fn send_to_executor(
+        &mut self,
+        container_id: &ContainerId,
+        event: Event,
+        cx: &mut Context<'_>,
+    ) {
         if let Some(peer) = self.runs.get(container_id).and_then(|run| run.peer) {
             self.emit_when_durable(Effect::ToExecutor { peer, event }, cx);
         }
@@ -222,7 +227,7 @@ impl AgentNode {
             executor_id: run.executor_id.clone(),
             data,
         };
-        self.tell_master(message, cx);
+        self.send_to_master(message, cx);
     }
 
     /// An executor's connection broke. The executor itself may still be alive.

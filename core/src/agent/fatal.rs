@@ -47,8 +47,8 @@ impl fmt::Display for Reconfiguration {
         }
         writeln!(f, " if you start it as before: {}", self.former_flags)?;
         f.write_str(
-            "To kill its tasks instead, start it once with --recover=cleanup, then with the \
-                 new flags",
+            "To kill its tasks instead, start it once with --recover=cleanup, then with the new \
+             flags",
         )
     }
 }

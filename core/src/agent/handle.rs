@@ -82,7 +82,7 @@ impl AgentNode {
             return;
         }
         if unregister {
-            self.tell_master(ToMaster::Unregister, cx);
+            self.send_to_master(ToMaster::Unregister, cx);
         }
         self.retire(cx);
         self.close_link(cx);
@@ -136,7 +136,7 @@ impl AgentNode {
         }
         self.full = !left;
         cx.notice(Notice::Room { left });
-        self.tell_room(cx);
+        self.report_capacity(cx);
     }
 
     /// Replaces the journal by a snapshot once it is much longer than the state it describes.

@@ -24,7 +24,7 @@ pub const INVARIANTS: &[Invariant<AgentNode>] = &[
     Invariant {
         id: "agent.reports-only-when-recovered",
         why: "After a restart, the agent registers only after it has determined which tasks \
-                 survived.",
+              survived.",
         cost: Cost::Constant,
         holds: |agent| {
             let early = matches!(agent.stage, Stage::Starting | Stage::Recovering);
@@ -36,8 +36,8 @@ pub const INVARIANTS: &[Invariant<AgentNode>] = &[
     },
     Invariant {
         id: "agent.only-the-head-in-flight",
-        why: "Only the oldest unacknowledged update of a task is in flight, so updates arrive \
-                 in order, and an acknowledged update is never sent again.",
+        why: "Only the oldest unacknowledged update of a task is in flight, so updates arrive in \
+              order, and an acknowledged update is never sent again.",
         cost: Cost::Linear,
         holds: |agent| {
             for ((framework_id, task_id), (update_id, _)) in &agent.flights {
@@ -57,8 +57,8 @@ pub const INVARIANTS: &[Invariant<AgentNode>] = &[
                         && (!agent.flights.contains_key(&key) || agent.timers.at(&timer).is_none())
                     {
                         return Err(format!(
-                            "{framework_id}/{task_id}: the oldest unacknowledged update is \
-                                 not in flight"
+                            "{framework_id}/{task_id}: the oldest unacknowledged update is not in \
+                             flight"
                         ));
                     }
                 }
@@ -157,8 +157,8 @@ pub const INVARIANTS: &[Invariant<AgentNode>] = &[
     },
     Invariant {
         id: "agent.torn-down-has-no-tasks",
-        why: "After a framework is torn down, the agent keeps only its executors that are \
-                 still shutting down.",
+        why: "After a framework is torn down, the agent keeps only its executors that are still \
+              shutting down.",
         cost: Cost::Linear,
         holds: |agent| {
             for (framework_id, framework) in &agent.checkpoint.frameworks {
@@ -191,7 +191,7 @@ pub const INVARIANTS: &[Invariant<AgentNode>] = &[
     Invariant {
         id: "agent.operations-keep-quantities",
         why: "An agent's resources equal those in its flags with the stored reservations and \
-                 volumes applied. These never change the total amounts.",
+              volumes applied. These never change the total amounts.",
         cost: Cost::Linear,
         holds: |agent| {
             if matches!(agent.stage, Stage::Starting | Stage::Ended) {

@@ -261,7 +261,7 @@ impl AgentNode {
     }
 
     /// Sends a message to the leader, if the agent is registered with one.
-    pub(super) fn tell_master(&mut self, message: ToMaster, cx: &mut Context<'_>) {
+    pub(super) fn send_to_master(&mut self, message: ToMaster, cx: &mut Context<'_>) {
         if let Some(peer) = self.registration.registered() {
             self.emit_when_durable(Effect::ToMaster { peer, message }, cx);
         }

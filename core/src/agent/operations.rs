@@ -150,7 +150,7 @@ impl AgentNode {
         let wait = doubled(config.update_retry, attempt, config.update_retry_max);
         self.timers.set(Timer::Operation(uuid), cx.now.mono + wait);
         self.operation_flights.insert(uuid, attempt);
-        self.tell_master(ToMaster::Operation(report), cx);
+        self.send_to_master(ToMaster::Operation(report), cx);
     }
 
     pub(super) fn on_operation_timer(&mut self, uuid: OperationUuid, cx: &mut Context<'_>) {

@@ -17,7 +17,7 @@ impl AgentNode {
         };
         if revocable != self.revocable {
             self.revocable = revocable;
-            self.tell_room(cx);
+            self.report_capacity(cx);
         }
     }
 
@@ -29,12 +29,12 @@ impl AgentNode {
     }
 
     /// Sends the leader the agent's disk status and its revocable resources.
-    pub(super) fn tell_room(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn report_capacity(&mut self, cx: &mut Context<'_>) {
         let message = ToMaster::Room {
             left: !self.full,
             revocable: self.revocable.clone(),
             used_at: self.checkpoint.used_at,
         };
-        self.tell_master(message, cx);
+        self.send_to_master(message, cx);
     }
 }

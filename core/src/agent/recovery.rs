@@ -26,6 +26,7 @@ impl AgentNode {
         }
         if let Some(changed) = self.incompatible() {
             if self.checkpoint.frameworks.is_empty() || rebooted {
+                // No task can still be running, so the agent may continue under a new identity.
                 self.retire(cx);
             } else {
                 return self.halt(Fatal::Incompatible(changed), cx);
@@ -57,7 +58,7 @@ impl AgentNode {
         self.persist(write, cx);
         cx.notice(Notice::Started { run });
         self.destroy_orphans(rebooted, cx);
-        let lost = self.sort_executors(rebooted, cx);
+        let lost = self.recover_executors(rebooted, cx);
         self.lost_in_recovery = lost;
         self.end_tasks_without_executor(cx);
         self.stage = Stage::Recovering;
@@ -84,7 +85,10 @@ impl AgentNode {
             ReconfigurationPolicy::Equal => changes.is_empty(),
             ReconfigurationPolicy::Additive => is_additive,
         };
-        (!is_accepted).then(|| Reconfiguration {
+        if is_accepted {
+            return None;
+        }
+        Some(Reconfiguration {
             changes: changes.iter().map(ToString::to_string).collect(),
             former_flags: former_flags(before, &self.info),
             is_additive,
@@ -123,7 +127,7 @@ impl AgentNode {
     /// Starts to wait for the executors whose containers are alive, destroys those that were
     /// already ending, and removes the records of executors without a container. Returns how many
     /// were removed.
-    fn sort_executors(&mut self, rebooted: bool, cx: &mut Context<'_>) -> usize {
+    fn recover_executors(&mut self, rebooted: bool, cx: &mut Context<'_>) -> usize {
         let executors: Vec<(FrameworkId, ExecutorId, ContainerId, bool)> = self
             .checkpoint
             .executors()
@@ -180,8 +184,8 @@ impl AgentNode {
             .collect();
         for (framework_id, task_id) in orphaned {
             let message = "the agent restarted before the executor did";
-            let told = (TaskState::Failed, Reason::AgentRestarted, message);
-            self.end_task(&framework_id, &task_id, told, cx);
+            let status = (TaskState::Failed, Reason::AgentRestarted, message);
+            self.end_task(&framework_id, &task_id, status, cx);
         }
     }
 
@@ -227,6 +231,6 @@ impl AgentNode {
         if self.checkpoint.run > AgentRun(1) {
             cx.notice(notice);
         }
-        self.seek(cx.now, Duration::ZERO);
+        self.schedule_registration(cx.now, Duration::ZERO);
     }
 }

@@ -15,7 +15,7 @@ use core::time::Duration;
 
 impl AgentNode {
     /// Starts to look for the leader after `wait`.
-    pub(super) fn seek(&mut self, now: Now, wait: Duration) {
+    pub(super) fn schedule_registration(&mut self, now: Now, wait: Duration) {
         self.registration.link = Link::Idle;
         if self.stage != Stage::Serving {
             // An agent that is shutting down permanently does not register again.
@@ -70,7 +70,7 @@ impl AgentNode {
             self.emit_when_durable(Effect::Notice(Notice::NoMaster { address, attempts }), cx);
         }
         let wait = self.registration.detector.on_failure();
-        self.seek(cx.now, wait);
+        self.schedule_registration(cx.now, wait);
     }
 
     fn connect(&mut self, cx: &mut Context<'_>) {
@@ -196,7 +196,7 @@ impl AgentNode {
         self.close_link(cx);
         self.note_loss(why, cx);
         let wait = self.registration.jitter(&self.config);
-        self.seek(cx.now, wait);
+        self.schedule_registration(cx.now, wait);
     }
 
     pub(super) fn note_loss(&mut self, why: LostMaster, cx: &mut Context<'_>) {
@@ -254,7 +254,7 @@ impl AgentNode {
             }
             // The master is alive but has not answered the registration yet.
             (Link::Asking(_), ToAgent::Alive { .. }) => {}
-            (Link::Registered(_), message) => self.obey(message, cx),
+            (Link::Registered(_), message) => self.on_leader_command(message, cx),
             _ => cx.probe(Probe::NotObeyed),
         }
     }
@@ -270,7 +270,7 @@ impl AgentNode {
         let wait = self.registration.detector.on_redirect(leader);
         if leader.is_some() {
             self.close_link(cx);
-            self.seek(cx.now, wait);
+            self.schedule_registration(cx.now, wait);
         } else {
             self.registration.link = Link::Watching(peer);
             self.stop_watching(cx);
@@ -325,7 +325,7 @@ impl AgentNode {
         cx.notice(Notice::Reregistered { ballot, tasks });
         self.resume_updates(cx);
         for message in core::mem::take(&mut self.registration.untold_exits) {
-            self.tell_master(message, cx);
+            self.send_to_master(message, cx);
         }
         for (framework_id, task_id) in reconcile {
             self.answer_unknown(&framework_id, &task_id, cx);
@@ -361,7 +361,7 @@ impl AgentNode {
             .set(Timer::Registration, cx.now.mono + ping_timeout);
         if self.full || !self.revocable.is_empty() {
             // After a registration, the master assumes free disk space and no revocable resources.
-            self.tell_room(cx);
+            self.report_capacity(cx);
         }
         true
     }

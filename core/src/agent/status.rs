@@ -37,8 +37,7 @@ impl AgentNode {
         let launched = task.and_then(|task| task.launched.as_ref());
         if launched.is_some_and(|launched| launched.executor_id != executor_id) {
             let what = alloc::format!(
-                "executor {executor_id} sent an update for task {task_id}, which it does not \
-                     run"
+                "executor {executor_id} sent an update for task {task_id}, which it does not run"
             );
             cx.refuse(what);
             return;
@@ -81,7 +80,7 @@ impl AgentNode {
         }
         if let Some(update_id) = status.update_id {
             let event = Event::Acknowledged { task_id, update_id };
-            self.tell(container_id, event, cx);
+            self.send_to_executor(container_id, event, cx);
         }
     }
 
@@ -93,7 +92,7 @@ impl AgentNode {
         status: Arc<TaskStatus>,
         cx: &mut Context<'_>,
     ) {
-        let status = self.told_of_drain(status);
+        let status = self.with_drain_reason(status);
         let task_id = status.task_id.clone();
         let state = status.state;
         let write = Write::UpdateReceived {
@@ -114,7 +113,7 @@ impl AgentNode {
 
     /// While the agent is drained, the reason in `TASK_KILLING` and `TASK_KILLED` updates is always
     /// `REASON_AGENT_DRAINING`.
-    fn told_of_drain(&self, status: Arc<TaskStatus>) -> Arc<TaskStatus> {
+    fn with_drain_reason(&self, status: Arc<TaskStatus>) -> Arc<TaskStatus> {
         let ends = matches!(status.state, TaskState::Killing | TaskState::Killed);
         if !ends || self.drain.is_none() {
             return status;
@@ -228,7 +227,7 @@ impl AgentNode {
             status: Arc::new(status),
             latest_state: state,
         };
-        self.tell_master(ToMaster::Update(update), cx);
+        self.send_to_master(ToMaster::Update(update), cx);
     }
 
     /// The scheduler acknowledged an update. Only the head of the task's stream, its oldest
@@ -291,7 +290,7 @@ impl AgentNode {
             .update_id
             .expect("only updates with an id are accepted");
         self.flights.insert(key, (id, attempt));
-        self.tell_master(ToMaster::Update(update), cx);
+        self.send_to_master(ToMaster::Update(update), cx);
     }
 
     /// A task's update was not acknowledged in time: sends it again.

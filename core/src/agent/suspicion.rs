@@ -116,7 +116,7 @@ impl AgentNode {
                 self.emit_when_durable(Effect::Close { peer }, cx);
                 self.leave_silent_master(cx);
                 let wait = self.registration.detector.on_redirect(leader);
-                self.seek(cx.now, wait);
+                self.schedule_registration(cx.now, wait);
             }
             Step::Replace(peer) => {
                 self.emit_when_durable(Effect::Close { peer }, cx);

@@ -22,7 +22,7 @@ const READ_ONLY: &str = "Failed to launch container: disk.volume.mode: this agen
 
 impl AgentNode {
     /// Executes a command of the leader that the agent is registered with.
-    pub(super) fn obey(&mut self, message: ToAgent, cx: &mut Context<'_>) {
+    pub(super) fn on_leader_command(&mut self, message: ToAgent, cx: &mut Context<'_>) {
         match message {
             ToAgent::Acknowledge {
                 framework_id,
@@ -60,7 +60,7 @@ impl AgentNode {
             ToAgent::UpdateFramework { framework } => {
                 let known = |id: &&FrameworkId| self.checkpoint.frameworks.contains_key(*id);
                 if let Some(framework_id) = framework.id.as_ref().filter(known) {
-                    self.see_framework(&framework, cx);
+                    self.store_framework(&framework, cx);
                     self.repeat_updates(framework_id, cx);
                 }
             }
@@ -71,7 +71,7 @@ impl AgentNode {
             } => {
                 let record = self.checkpoint.executor(&framework_id, &executor_id);
                 if let Some(container_id) = record.map(|record| record.container_id.clone()) {
-                    self.tell(&container_id, Event::Message { data }, cx);
+                    self.send_to_executor(&container_id, Event::Message { data }, cx);
                 }
             }
             ToAgent::Drain { config } => self.on_drain(config, cx),
@@ -94,7 +94,7 @@ impl AgentNode {
     }
 
     /// Stores a framework's description if it has changed.
-    fn see_framework(&mut self, framework: &Arc<FrameworkInfo>, cx: &mut Context<'_>) {
+    fn store_framework(&mut self, framework: &Arc<FrameworkInfo>, cx: &mut Context<'_>) {
         let Some(framework_id) = framework.id.clone() else {
             return;
         };
@@ -122,7 +122,7 @@ impl AgentNode {
         if tasks.is_empty() || self.is_torn_down(&framework_id) {
             return;
         }
-        self.see_framework(framework, cx);
+        self.store_framework(framework, cx);
         if group {
             self.run_together(&framework_id, tasks, true, cx);
         } else {
@@ -312,7 +312,7 @@ impl AgentNode {
         }
         let task_id = task_id.clone();
         if connected {
-            self.tell(&container_id, Event::Kill { task_id, grace }, cx);
+            self.send_to_executor(&container_id, Event::Kill { task_id, grace }, cx);
         }
         if command && is_running {
             // The executor sends SIGKILL by itself after the grace period. If it hangs, this timer
@@ -383,15 +383,15 @@ impl AgentNode {
         for (framework_id, task_id, grace) in live {
             self.on_kill(&framework_id, &task_id, grace, cx);
         }
-        self.tell_if_empty(cx);
+        self.report_if_drained(cx);
     }
 
     /// Reports to the master that no executor is left on a drained agent. The master cannot find
     /// this out from its tasks: it has already removed those of a torn-down framework, while their
     /// processes may take long to end.
-    pub(super) fn tell_if_empty(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn report_if_drained(&mut self, cx: &mut Context<'_>) {
         if self.drain.is_some() && self.checkpoint.executors().next().is_none() {
-            self.tell_master(ToMaster::Empty, cx);
+            self.send_to_master(ToMaster::Empty, cx);
         }
     }
 

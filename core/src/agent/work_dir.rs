@@ -37,7 +37,7 @@ impl AgentNode {
             is_duplicate: self.checkpoint.is_duplicate,
         };
         self.persist(write, cx);
-        self.tell_room(cx);
+        self.report_capacity(cx);
     }
 
     /// Stores that a leader has refused this work directory as a copy. A later leader could not

@@ -64,7 +64,7 @@ impl Alive {
     /// message contains the interval.
     pub(super) fn add(&mut self, peer: Peer, listener: Listener, fx: &mut Outbox<Effect>) {
         self.listeners.insert(peer, listener);
-        self.tell(peer, listener, fx);
+        self.send_alive(peer, listener, fx);
     }
 
     pub(super) fn remove(&mut self, peer: Peer) {
@@ -88,7 +88,7 @@ impl Alive {
         let mut last = None;
         let next = self.listeners.range((after, Bound::Unbounded));
         for (peer, listener) in next.take(part) {
-            self.tell(*peer, *listener, fx);
+            self.send_alive(*peer, *listener, fx);
             last = Some(*peer);
         }
         let is_over = last == self.listeners.last_key_value().map(|(peer, _)| *peer);
@@ -99,7 +99,7 @@ impl Alive {
         };
     }
 
-    fn tell(&self, peer: Peer, listener: Listener, fx: &mut Outbox<Effect>) {
+    fn send_alive(&self, peer: Peer, listener: Listener, fx: &mut Outbox<Effect>) {
         let interval = self.interval;
         let masters = Arc::clone(&self.masters);
         fx.push(match listener {

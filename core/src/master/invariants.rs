@@ -10,7 +10,7 @@ pub const INVARIANTS: &[Invariant<MasterNode>] = &[
     Invariant {
         id: "master.acts-only-while-elected",
         why: "A master holds the state for acting on agents and frameworks only between its \
-                 election and its demotion.",
+              election and its demotion.",
         cost: Cost::Constant,
         holds: acts_only_while_elected,
     },
@@ -60,7 +60,7 @@ pub const INVARIANTS: &[Invariant<MasterNode>] = &[
     Invariant {
         id: "master.only-the-stored-instance-leads",
         why: "At most one connection of a replicated scheduler may write and subscribe: the \
-                 connection of the instance whose term is in the registry.",
+              connection of the instance whose term is in the registry.",
         cost: Cost::Linear,
         holds: |node| match &node.state {
             MasterState::Leading(serving) => serving.elections.matches(&node.registry),

@@ -350,10 +350,12 @@ impl CommandExecutor {
         if first {
             let task_id = task_id.clone();
             let force = deadline <= cx.now.mono;
-            cx.push(match running {
-                true => Effect::Signal { task_id, force },
-                false => Effect::Cancel { task_id },
-            });
+            if running {
+                cx.push(Effect::Signal { task_id, force });
+            } else {
+                // The process has not started yet, so there is nothing to signal.
+                cx.push(Effect::Cancel { task_id });
+            }
         }
     }
 
@@ -411,7 +413,7 @@ impl CommandExecutor {
             match self.timers.pop_due(cx.now.mono) {
                 None => return,
                 Some(Timer::Force(task_id)) => self.force(&task_id, cx),
-                Some(Timer::Check(task_id, kind)) => self.look(task_id, kind, cx),
+                Some(Timer::Check(task_id, kind)) => self.run_check(task_id, kind, cx),
                 Some(Timer::Completion(task_id)) => self.overdue(&task_id, cx),
                 Some(Timer::Shutdown | Timer::Linger) => {
                     self.exit(cx);

@@ -77,7 +77,7 @@ impl Allocator {
         let before = self.clients.at(client).conditions.clone();
         change(&mut self.clients.at_mut(client).conditions);
         if self.clients.at(client).conditions != before {
-            self.note_wishes(client);
+            self.on_conditions_changed(client);
             if self.active.has(client) {
                 self.wake(client);
             }
@@ -86,16 +86,16 @@ impl Allocator {
     }
 
     /// Removes all conditions of a client.
-    pub(super) fn forget_wishes(&mut self, client: u32) {
+    pub(super) fn clear_conditions(&mut self, client: u32) {
         if self.conditional.clients.has(client) {
             self.clients.at_mut(client).conditions = Conditions::default();
-            self.note_wishes(client);
+            self.on_conditions_changed(client);
         }
     }
 
     /// Updates the records about clients with conditions. If the smallest minimum amounts have
     /// changed, every agent is checked again.
-    fn note_wishes(&mut self, client: u32) {
+    fn on_conditions_changed(&mut self, client: u32) {
         let conditions = &self.clients.at(client).conditions;
         let some = *conditions != Conditions::default();
         self.conditional.clients.put(client, some);
@@ -128,7 +128,7 @@ impl Allocator {
             .filter(|client| self.clients.at(*client).wants_nothing_of(slot));
         for client in excluding.collect::<Vec<_>>() {
             self.clients.at_mut(client).conditions.excluded.unset(slot);
-            self.note_wishes(client);
+            self.on_conditions_changed(client);
         }
     }
 

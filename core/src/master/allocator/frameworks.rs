@@ -65,7 +65,7 @@ impl Allocator {
             entry.suppressed = suppressed.contains(role);
             if !entry.subscribed {
                 self.forget_filters(*client);
-                self.forget_wishes(*client);
+                self.clear_conditions(*client);
             }
             self.update_client(*client);
             self.drop_if_idle(*client);
@@ -119,7 +119,7 @@ impl Allocator {
         for client in self.clients_of(slot, &[]) {
             self.clients.at_mut(client).subscribed = false;
             self.update_client(client);
-            self.forget_wishes(client);
+            self.clear_conditions(client);
             self.drop_client(client);
         }
         let removed = self.frameworks.remove(slot);

@@ -44,15 +44,15 @@ pub const INVARIANTS: &[Invariant<Leading>] = &[
     Invariant {
         id: "master.absent-frameworks-are-timed",
         why: "A framework with a disconnected scheduler has a running failover timeout or a \
-                 pending registry change. A subscribed framework has neither, and receives \
-                 heartbeats.",
+              pending registry change. A subscribed framework has neither, and receives \
+              heartbeats.",
         cost: Cost::Linear,
         holds: absent_frameworks_are_timed,
     },
     Invariant {
         id: "master.ended-frameworks-stay-so",
-        why: "No later leader accepts a framework that was torn down or whose failover \
-                 timeout expired.",
+        why: "No later leader accepts a framework that was torn down or whose failover timeout \
+              expired.",
         cost: Cost::Linear,
         holds: |leading| leading.frameworks.ends_are_final(),
     },
@@ -83,8 +83,8 @@ pub const INVARIANTS: &[Invariant<Leading>] = &[
     },
     Invariant {
         id: "master.mix-is-a-recount",
-        why: "The task mix that determines the order of agents equals a recount of the \
-                 running tasks.",
+        why: "The task mix that determines the order of agents equals a recount of the running \
+              tasks.",
         cost: Cost::Linear,
         holds: mix_is_a_recount,
     },
@@ -144,7 +144,7 @@ pub const INVARIANTS: &[Invariant<Leading>] = &[
     Invariant {
         id: "master.agents-follow-the-schedule",
         why: "Offers and inverse offers carry the scheduled maintenance window of the agent's \
-                 machine.",
+              machine.",
         cost: Cost::Linear,
         holds: agents_follow_the_schedule,
     },

@@ -24,8 +24,8 @@ pub const INVARIANTS: &[Invariant<Node>] = &[
     },
     Invariant {
         id: "log.counts-whom-it-asked",
-        why: "A coordinator counts votes only under the membership whose majority promised \
-                 its ballot, or under a change that it proposed itself.",
+        why: "A coordinator counts votes only under the membership whose majority promised its \
+              ballot, or under a change that it proposed itself.",
         cost: Cost::Constant,
         holds: counts_whom_it_asked,
     },

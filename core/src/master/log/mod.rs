@@ -49,12 +49,12 @@
 //! - *What D promised at a ballot `b` above `f`, to a candidate X that has no majority yet.*
 //!   Fencing alone does not cover this case: X has D's promise at `b`; D loses its disk; D' is
 //!   fenced in at `f < b`; then B, of F, promises `b` as well. X would count D and B. Meanwhile a
-//!   candidate at `y`, with `f < y < b`, counts D', which has no record of `b`, and C; both proceed,
-//!   and two values are chosen. So promises carry the incarnations that the acceptor has recorded.
-//!   Any majority for `b` shares a master with F. This master promised `b` after it recorded D', or
-//!   it was itself fenced in later and received the record with its grant. So X finds out that the
-//!   promise by D is void, and does not count it. Leaders discard acceptances and answers to
-//!   heartbeats in the same way.
+//!   candidate at `y`, with `f < y < b`, counts D', which has no record of `b`, and C; both
+//!   proceed, and two values are chosen. So promises carry the incarnations that the acceptor has
+//!   recorded. Any majority for `b` shares a master with F. This master promised `b` after it
+//!   recorded D', or it was itself fenced in later and received the record with its grant. So X
+//!   finds out that the promise by D is void, and does not count it. Leaders discard acceptances
+//!   and answers to heartbeats in the same way.
 //! - *A master that recorded D' and then loses its own disk.* To be fenced in, it needs a majority
 //!   without itself. That majority shares another master with F, and the grant carries what all of
 //!   its masters recorded.

@@ -18,8 +18,8 @@ pub const INVARIANTS: &[Invariant<Registry>] = &[
     },
     Invariant {
         id: "registry.agent-sets-disjoint",
-        why: "An agent is in at most one of the sets admitted, unreachable, gone and removed. \
-                 A removed agent is never admitted again under its id.",
+        why: "An agent is in at most one of the sets admitted, unreachable, gone and removed. A \
+              removed agent is never admitted again under its id.",
         cost: Cost::Linear,
         holds: sets_disjoint,
     },
@@ -37,16 +37,16 @@ pub const INVARIANTS: &[Invariant<Registry>] = &[
     },
     Invariant {
         id: "registry.framework-ends-are-final",
-        why: "A framework that was torn down, or whose failover timeout expired, is never \
-                 also recorded as absent.",
+        why: "A framework that was torn down, or whose failover timeout expired, is never also \
+              recorded as absent.",
         cost: Cost::Linear,
         holds: |registry| frameworks::ends_are_final(&registry.frameworks),
     },
     Invariant {
         id: "registry.operators-words-are-sound",
         why: "Drain and deactivation marks refer to agents of the cluster. Quotas are set on \
-                 top-level roles, with guarantees within their limits. The machines match the \
-                 maintenance schedule.",
+              top-level roles, with guarantees within their limits. The machines match the \
+              maintenance schedule.",
         cost: Cost::Linear,
         holds: |registry| registry.operator_flaw().map_or(Ok(()), Err),
     },

@@ -280,8 +280,8 @@ impl Registrar {
 pub const REGISTRAR_INVARIANTS: &[Invariant<Registrar>] = &[
     Invariant {
         id: "registrar.one-store-in-flight",
-        why: "Operations are queued only while a batch is in flight, and the queue stays \
-                 within its limit.",
+        why: "Operations are queued only while a batch is in flight, and the queue stays within \
+              its limit.",
         cost: Cost::Constant,
         holds: |registrar| {
             let waiting = registrar.queue.len();
@@ -297,7 +297,7 @@ pub const REGISTRAR_INVARIANTS: &[Invariant<Registrar>] = &[
     Invariant {
         id: "registrar.ends-for-good",
         why: "After a failure, a timeout or an unexpected version, a registrar stores nothing \
-                 more.",
+              more.",
         cost: Cost::Constant,
         holds: |registrar| {
             if registrar.ended && registrar.pending() > 0 {

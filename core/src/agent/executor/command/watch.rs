@@ -89,7 +89,7 @@ impl CommandExecutor {
     }
 
     /// Runs the next check, if the task is still monitored.
-    pub(super) fn look(&mut self, task_id: TaskId, kind: CheckKind, cx: &mut Context<'_>) {
+    pub(super) fn run_check(&mut self, task_id: TaskId, kind: CheckKind, cx: &mut Context<'_>) {
         if self.is_watched(&task_id) {
             cx.push(Effect::Check { task_id, kind });
         }

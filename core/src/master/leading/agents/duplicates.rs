@@ -239,7 +239,7 @@ impl Leading {
             other: Arc::clone(claimant.info),
             since: now.wall,
         };
-        match self.judge_claimant(id, &registered, claimant, now.mono) {
+        match self.classify_claimant(id, &registered, claimant, now.mono) {
             Verdict::Accept => return true,
             Verdict::AcceptUnverified(used_at) => {
                 self.report_unverified(conflict(ConflictKind::Unverified { used_at }), out);
@@ -265,7 +265,7 @@ impl Leading {
         false
     }
 
-    fn judge_claimant(
+    fn classify_claimant(
         &self,
         id: &AgentId,
         registered: &AgentInfo,
@@ -273,16 +273,20 @@ impl Leading {
         now: Time,
     ) -> Verdict {
         if self.agents.info(id).is_none() {
+            // The agent has left the cluster, and this host was refused as its copy before.
             return Verdict::Refuse(ConflictKind::OriginalLeft);
         }
         let accepted = self.duplicates.accepted.get(id);
         let has_moved = !is_same_address(registered, claimant.info);
-        let both = accepted.zip(claimant.work_dir);
-        let has_booted = both.is_some_and(|(accepted, own)| accepted.boot != own.boot);
+        let has_booted = match (accepted, claimant.work_dir) {
+            (Some(accepted), Some(claimed)) => accepted.boot != claimed.boot,
+            _ => false,
+        };
         let was_refused = claimant.work_dir.is_some_and(|own| own.is_duplicate);
         if let Some(index) = self.agents.find(id) {
             let agent = &self.agents[index];
             if agent.peer.is_some() && agent.peer == claimant.peer {
+                // The agent repeats its registration on its own connection.
                 return Verdict::Accept;
             }
             if agent.is_answering() && (has_moved || has_booted || was_refused) {
@@ -290,6 +294,7 @@ impl Leading {
             }
         }
         let Some(&WorkDirReport { used_at, .. }) = claimant.work_dir else {
+            // Agents before wire version 7 report nothing that could identify a copy.
             return Verdict::Accept;
         };
         if has_moved && self.duplicates.is_original(id, claimant.info, used_at) {
@@ -322,6 +327,7 @@ impl Leading {
         if !has_moved || accepted.is_some() {
             return Verdict::Accept;
         }
+        // A new leader cannot verify the new address, so the original gets time to return first.
         let wait = RETURN_WITHIN.min(self.config.failover_timeout() / 2);
         if self.agents.recovered().contains_key(id) && now < self.elected_at.mono + wait {
             return Verdict::Postpone;

@@ -142,7 +142,7 @@ impl Leading {
             executor_id,
             data,
         };
-        self.tell_event(framework_id, event, out);
+        self.send_framework_event(framework_id, event, out);
     }
 
     pub(super) fn on_executor_exited(
@@ -165,12 +165,12 @@ impl Leading {
             executor_id: Some(executor_id.clone()),
             status: Some(status),
         };
-        self.tell_event(framework_id, event, out);
+        self.send_framework_event(framework_id, event, out);
     }
 
     /// Sends an event to a framework's scheduler. The event is lost if the scheduler is
     /// disconnected.
-    fn tell_event(&self, framework_id: &FrameworkId, event: Event, out: &mut Out<'_>) {
+    fn send_framework_event(&self, framework_id: &FrameworkId, event: Event, out: &mut Out<'_>) {
         let framework = self.frameworks.find(framework_id);
         let peer = framework.and_then(|f| self.frameworks[f].peer);
         match peer {

@@ -132,6 +132,7 @@ impl Leading {
     /// were live.
     fn lose_agent(&mut self, id: &AgentId, loss: Loss, out: &mut Out<'_>) -> usize {
         let Some(index) = self.agents.find(id) else {
+            // The agent is missing or already unreachable, so it has no record.
             return 0;
         };
         self.rescind_agent(index, out);
@@ -197,7 +198,7 @@ impl Leading {
                     // Only the agent has the terminal update, which waits behind an earlier one.
                     // Without a status, the framework would count the task as running.
                     let status = self.status_of(out.now, task, state, reason, message);
-                    self.tell(framework, Arc::new(status), out);
+                    self.send_task_status(framework, Arc::new(status), out);
                 }
                 return self.remove_task(task, out);
             }
@@ -206,9 +207,10 @@ impl Leading {
             self.tasks.set_reported(task, state);
             let status = Arc::new(self.status_of(out.now, task, state, reason, message));
             self.tasks.note(task, &status);
-            self.tell(framework, status, out);
+            self.send_task_status(framework, status, out);
         }
         if loss != Loss::Unreachable {
+            // The agent never returns, so there is nothing left to reconcile.
             return self.remove_task(task, out);
         }
         self.detach_task(task);
@@ -229,7 +231,7 @@ impl Leading {
         let state = record.state;
         let message = "the agent left before this was acknowledged";
         let status = self.status_of(out.now, task, state, reason, message);
-        self.tell(framework, Arc::new(status), out);
+        self.send_task_status(framework, Arc::new(status), out);
         self.remove_task(task, out);
     }
 }

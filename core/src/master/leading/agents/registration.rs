@@ -120,9 +120,9 @@ impl Leading {
             return self.refuse_agent(peer, Some(id), "this connection is a framework's", out);
         }
         if report.cluster != 0 && self.cluster != 0 && report.cluster != self.cluster {
-            let why = "this agent is of another cluster: correct its --master, or start it with an \
-                     empty --work_dir to move it here. Keep the previous directory: it contains \
-                     the persistent volumes and the sandboxes";
+            let why = "this agent is of another cluster: correct its --master, or start it with \
+                       an empty --work_dir to move it here. Keep the previous directory: it \
+                       contains the persistent volumes and the sandboxes";
             let message = ToAgent::Refused {
                 why: why.into(),
                 is_duplicate: false,
@@ -267,13 +267,13 @@ impl Leading {
             Some(id) if *message == ToMaster::Unregister => self.on_unregister(&id, out),
             // The agent's registration is being stored, and is answered after that.
             Some(_) => {}
-            None => Self::tell_not_registered(peer, out),
+            None => Self::send_not_registered(peer, out),
         }
     }
 
     /// Tells an agent to register again, because it sent another message than a registration
     /// through a connection on which it is not registered (MESOS-1668).
-    fn tell_not_registered(peer: Peer, out: &mut Out<'_>) {
+    fn send_not_registered(peer: Peer, out: &mut Out<'_>) {
         out.probe(Probe::ToldNotRegistered);
         let message = ToAgent::Ping { registered: false };
         out.send_to_agent(peer, message);
@@ -345,7 +345,7 @@ impl Leading {
         self.send_ping(index, out);
         let remote = self.is_remote(&self.agents[index].info);
         self.allocation.set_agent_remote(index, remote);
-        self.show_to_choosy(index);
+        self.apply_offer_constraints(index);
         let active = !self.is_set_aside(index);
         self.allocation.set_agent_active(index, active);
         self.reschedule(index, out);

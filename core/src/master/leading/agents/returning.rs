@@ -99,7 +99,7 @@ impl Leading {
             out.send_to_agent(peer, message);
         }
         self.send_changed_frameworks(peer, report, out);
-        self.tell_to_drain(index, out);
+        self.send_drain(index, out);
     }
 
     /// Replaces the agent's total resources by those that it reports.
@@ -387,7 +387,7 @@ impl Leading {
         let status = Arc::new(status);
         self.tasks.note(task, &status);
         let framework = self.tasks[task].framework;
-        self.tell(framework, status, out);
+        self.send_task_status(framework, status, out);
     }
 
     /// Finds tasks that the agent did not report. Their launches may still be on their way, so the

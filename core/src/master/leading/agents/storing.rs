@@ -171,7 +171,7 @@ impl Leading {
             }
         }
         self.keep_waiting(id, out);
-        self.put_off(id, out);
+        self.defer_retry(id, out);
     }
 
     /// Handles an operation that the registrar did not accept. Either its queue is full, and the
@@ -206,7 +206,7 @@ impl Leading {
             }
         }
         self.keep_waiting(id, out);
-        self.put_off(id, out);
+        self.defer_retry(id, out);
     }
 
     /// Makes sure that a missing agent is marked unreachable in the end. The operation that just

@@ -92,8 +92,11 @@ impl Leading {
         }
         let timeout = config.mass_failure_timeout?;
         let admitted = self.agents.recovered().len() + self.agents.len();
-        let silent = admitted - self.agents_answering();
-        (2 * silent > admitted).then_some(now + timeout)
+        let unresponsive = admitted - self.agents_answering();
+        if 2 * unresponsive <= admitted {
+            return None;
+        }
+        Some(now + timeout)
     }
 
     /// Call this when no agent is queued to be marked unreachable.
@@ -117,6 +120,7 @@ impl Leading {
             .mass_failure
             .is_some_and(|end| end.mono <= now.mono)
         {
+            // The wait has expired. One failure causes only one wait.
             return;
         }
         let next_count_at = now.mono + COUNT_INTERVAL;

@@ -90,7 +90,7 @@ impl Leading {
         if !self.frameworks.changes.contains(id) {
             self.store_removal(id.clone(), false, Some(asker), out);
         } else if !self.frameworks.changes.ask(id, asker) {
-            tell_end(asker, Err(None), out);
+            answer_removal(asker, Err(None), out);
         }
     }
 
@@ -198,7 +198,7 @@ impl Leading {
             _ => {
                 self.frameworks.on_removed(id);
                 for asker in change.askers.drain(..) {
-                    tell_end(asker, Ok(()), out);
+                    answer_removal(asker, Ok(()), out);
                 }
                 if let Some(index) = self.frameworks.find(id) {
                     self.end_framework(index, change.timed_out, out);
@@ -222,7 +222,7 @@ impl Leading {
         let mut change = self.frameworks.changes.finish(id);
         if matches!(operation, Operation::RemoveFramework { .. }) {
             for asker in change.askers.drain(..) {
-                tell_end(asker, Err(why), out);
+                answer_removal(asker, Err(why), out);
             }
         }
         // These subscriptions cannot be decided now. Their schedulers retry.
@@ -314,7 +314,7 @@ impl Leading {
 }
 
 /// Answers a request to remove a framework.
-fn tell_end(asker: Asker, result: Result<(), Option<&registry::Reject>>, out: &mut Out<'_>) {
+fn answer_removal(asker: Asker, result: Result<(), Option<&registry::Reject>>, out: &mut Out<'_>) {
     match asker {
         Asker::Operator(id) => out.answer(id, result.map(|()| Answer::Done).map_err(failure)),
         Asker::Scheduler(_, CallId(0)) => {}

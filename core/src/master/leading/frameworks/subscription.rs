@@ -138,7 +138,7 @@ impl Leading {
         let framework_id = self.frameworks[index].id.clone();
         out.notice(Notice::FrameworkFailedOver { framework_id });
         // This makes the agents resend at once what the scheduler missed while it was disconnected.
-        self.tell_agents_of(index, out);
+        self.send_framework_to_agents(index, out);
     }
 
     /// Sends the framework's events to `peer` from now on, beginning with the subscription
@@ -245,7 +245,7 @@ impl Leading {
         self.rescind_roles(index, out);
         self.offer_to(index);
         if changed {
-            self.tell_agents_of(index, out);
+            self.send_framework_to_agents(index, out);
         }
     }
 
@@ -259,7 +259,7 @@ impl Leading {
     }
 
     /// Sends a framework's description to all agents on which it has tasks or executors.
-    fn tell_agents_of(&self, index: FrameworkIndex, out: &mut Out<'_>) {
+    fn send_framework_to_agents(&self, index: FrameworkIndex, out: &mut Out<'_>) {
         let framework = &self.frameworks[index];
         for agent in framework.presence.keys() {
             if let Some(peer) = self.agents[*agent].peer {

@@ -37,7 +37,7 @@ impl Leading {
 
     /// Updates the allocator for an agent whose description is new: some frameworks may not accept
     /// it.
-    pub(in super::super) fn show_to_choosy(&mut self, agent: AgentIndex) {
+    pub(in super::super) fn apply_offer_constraints(&mut self, agent: AgentIndex) {
         let host = &self.agents[agent].info;
         for framework in self.frameworks.choosy() {
             for (role, wanted) in &self.frameworks[framework].info.wants {

@@ -93,7 +93,7 @@ impl Leading {
             if host.peer.is_none() || self.operator.is_deactivated(&host.id) {
                 continue;
             }
-            for framework in self.whom_to_ask(out.now, agent) {
+            for framework in self.frameworks_to_ask(out.now, agent) {
                 let offer = self.ask(agent, framework);
                 by_framework.entry(framework).or_default().push(offer);
             }
@@ -117,7 +117,7 @@ impl Leading {
 
     /// Frameworks that have tasks, executors or offers on an agent, and may be asked to leave it
     /// now.
-    fn whom_to_ask(&self, now: Now, agent: AgentIndex) -> BTreeSet<FrameworkIndex> {
+    fn frameworks_to_ask(&self, now: Now, agent: AgentIndex) -> BTreeSet<FrameworkIndex> {
         let tasks = self
             .tasks
             .on_agent(agent)

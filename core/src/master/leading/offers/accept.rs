@@ -157,13 +157,13 @@ impl Leading {
         };
         for operation in operations {
             for task in operation.tasks() {
-                self.tell_of_unlaunched(framework, task, &rejection, out);
+                self.send_unlaunched_status(framework, task, &rejection, out);
             }
             match operation {
                 OfferOperation::Launch(_) | OfferOperation::LaunchGroup { .. } => {}
                 OfferOperation::Malformed { tasks, .. } => {
                     for task in tasks {
-                        self.tell_of_malformed(framework, task, &rejection, out);
+                        self.send_malformed_status(framework, task, &rejection, out);
                     }
                 }
                 OfferOperation::Resources { id, .. }
@@ -192,7 +192,7 @@ impl Leading {
                 },
                 message: task.why.clone(),
             };
-            self.tell_of_malformed(framework, task, &rejection, out);
+            self.send_malformed_status(framework, task, &rejection, out);
         }
     }
 
@@ -253,7 +253,7 @@ impl Leading {
                     message,
                 };
                 for task in &tasks {
-                    self.tell_of_unlaunched(pool.framework, task, &rejection, out);
+                    self.send_unlaunched_status(pool.framework, task, &rejection, out);
                 }
                 return;
             }
@@ -281,7 +281,7 @@ impl Leading {
             reason,
             message,
         };
-        self.tell_of_unlaunched(framework, task, &rejection, out);
+        self.send_unlaunched_status(framework, task, &rejection, out);
     }
 
     /// Records a task, and its executor if that is new, and takes their resources from the pool.

@@ -135,12 +135,12 @@ impl Leading {
 
     /// Ends offers, frees their resources, and informs their frameworks.
     pub(in super::super) fn rescind(&mut self, numbers: &[u64], out: &mut Out<'_>) {
-        self.take_back(numbers, None, OfferOutcome::Rescinded, out);
+        self.rescind_with_filters(numbers, None, OfferOutcome::Rescinded, out);
     }
 
     /// Like [`Leading::rescind`]. With `filters`, the resources are not offered to the same
     /// frameworks again for a while.
-    pub(in super::super) fn take_back(
+    pub(in super::super) fn rescind_with_filters(
         &mut self,
         numbers: &[u64],
         filters: Option<Filters>,
@@ -188,7 +188,7 @@ impl Leading {
             // Without a filter, the same framework would receive the resources again at once.
             let restricted = self.frameworks[offered.framework].restricted();
             let filters = restricted.map(|_| Filters::DEFAULT);
-            self.take_back(&[number], filters, OfferOutcome::Expired, out);
+            self.rescind_with_filters(&[number], filters, OfferOutcome::Expired, out);
         }
     }
 

@@ -125,9 +125,10 @@ impl Leading {
         let mut needs = Vec::new();
         for task in tasks {
             let id = &task.task_id;
-            let own = match seen.insert(id) {
-                true => self.check_description(place, task),
-                false => Err(format!("Task has duplicate ID: {id}")),
+            let own = if seen.insert(id) {
+                self.check_description(place, task)
+            } else {
+                Err(format!("Task has duplicate ID: {id}"))
             };
             let task = own.map_err(|why| format!("Task '{id}' is invalid: {why}"))?;
             let executor = None;

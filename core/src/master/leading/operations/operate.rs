@@ -53,7 +53,7 @@ impl Leading {
     ) -> Result<OperationUuid, OperateError> {
         self.allocation.advance(out.now.mono);
         let done = self.try_operate(agent_id, operation, principal, out);
-        self.relieve(out);
+        self.enforce_limits_if_exceeded(out);
         self.arm_allocation(out.now);
         done
     }

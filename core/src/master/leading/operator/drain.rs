@@ -129,7 +129,7 @@ impl Leading {
                     self.set_aside(index, out);
                     let at = Some(out.now.wall);
                     self.agents.set_drain_start(index, at);
-                    self.tell_to_drain(index, out);
+                    self.send_drain(index, out);
                 }
                 Operation::DeactivateAgent { .. } => self.set_aside(index, out),
                 Operation::ReactivateAgent { .. } => {
@@ -186,7 +186,7 @@ impl Leading {
 
     /// Tells the agent to drain, if an operator drains it. The agent is told again whenever it
     /// registers again.
-    pub(in super::super) fn tell_to_drain(&mut self, index: AgentIndex, out: &mut Out<'_>) {
+    pub(in super::super) fn send_drain(&mut self, index: AgentIndex, out: &mut Out<'_>) {
         let agent = &self.agents[index];
         let mark = self.operator.state().marks.get(&agent.id);
         let Some(DrainInfo { config, .. }) = mark.and_then(|mark| mark.drain) else {

@@ -38,7 +38,7 @@ impl Leading {
     /// reported it in time.
     pub(in super::super) fn answer_unknown(&mut self, uuid: OperationUuid, out: &mut Out<'_>) {
         let why = "the agent did not answer in time: check its resources to see whether the \
-                 operation was applied";
+                   operation was applied";
         self.answer_awaited(uuid, Err(Refusal::Unanswered(String::from(why))), out);
     }
 

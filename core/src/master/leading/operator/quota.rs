@@ -21,7 +21,7 @@ fn invalid(why: String) -> Refusal {
 }
 
 /// Why an amount is invalid, if it is.
-fn flaw(amount: &Amount) -> Option<&'static str> {
+fn amount_error(amount: &Amount) -> Option<&'static str> {
     match amount.value {
         value if value.is_nan() => Some("NaN not supported"),
         value if value.is_infinite() => Some("Infinite values not supported"),
@@ -53,7 +53,7 @@ fn scalars(amounts: &[Amount], kind: &str) -> Result<BTreeMap<String, Scalar>, S
     for amount in amounts {
         let Amount { name, value } = amount;
         let configuration = alloc::format!("Invalid {kind} configuration {{'{name}': {value}}}");
-        if let Some(flaw) = flaw(amount) {
+        if let Some(flaw) = amount_error(amount) {
             return Err(alloc::format!("{configuration}: {flaw}"));
         }
         let scalar =
@@ -257,7 +257,7 @@ impl Leading {
     }
 
     /// Rescinds offers of roles that have exceeded their limits since the last call.
-    pub(in super::super) fn relieve(&mut self, out: &mut Out<'_>) {
+    pub(in super::super) fn enforce_limits_if_exceeded(&mut self, out: &mut Out<'_>) {
         if self.allocation.take_pressed() {
             self.enforce_limits(out);
         }

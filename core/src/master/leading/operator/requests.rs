@@ -177,7 +177,7 @@ impl Leading {
             self.check_drained(&id, out);
             self.resume_waiting(&id, out);
         }
-        self.relieve(out);
+        self.enforce_limits_if_exceeded(out);
         for _ in 0..self.operator.queued() {
             if self.operator.is_busy() {
                 break;
@@ -205,7 +205,7 @@ impl Leading {
     /// Handles an operation about an agent that was not stored. Steps that the master takes by
     /// itself are retried at the agent's next ping, because an immediate retry would only be
     /// rejected again.
-    pub(in super::super) fn put_off(&mut self, agent_id: &AgentId, out: &mut Out<'_>) {
+    pub(in super::super) fn defer_retry(&mut self, agent_id: &AgentId, out: &mut Out<'_>) {
         self.operator.skip_check(agent_id);
         self.resume_waiting(agent_id, out);
     }

@@ -33,7 +33,7 @@ impl Leading {
                     .copied()
                     .collect();
                 let filters = (!refuse.is_zero()).then_some(Filters { refuse: *refuse });
-                self.take_back(&numbers, filters, OfferOutcome::Rescinded, out);
+                self.rescind_with_filters(&numbers, filters, OfferOutcome::Rescinded, out);
                 Ok(())
             }
             Request::ForgetFilters { framework_id, role } => {

@@ -197,7 +197,7 @@ impl Leading {
             reason,
             "Reconciliation: Latest task state",
         );
-        let told = self.tell(framework, Arc::new(status), out);
+        let told = self.send_task_status(framework, Arc::new(status), out);
         if told && state.is_terminal() && !waits {
             // The terminal status had no update id, and could not be sent while the scheduler was
             // disconnected. The framework has received it now, and does not acknowledge it.
@@ -260,7 +260,7 @@ impl Leading {
             };
             let mut status = generated_status(out.now, id, state, reason, message);
             status.agent_id = agent_id.cloned();
-            self.tell(framework, Arc::new(status), out);
+            self.send_task_status(framework, Arc::new(status), out);
             return;
         }
         if self.is_silent_about(agent_id) {
@@ -287,7 +287,7 @@ impl Leading {
             status.unreachable_at = agent_id.and_then(|id| self.agents.unreachable_since(id));
             self.add_pending_query(framework, task_id, agent_id);
         }
-        let told = self.tell(framework, Arc::new(status), out);
+        let told = self.send_task_status(framework, Arc::new(status), out);
         if told && state == TaskState::Gone {
             // The scheduler may have sent the same request again already. If the agent becomes
             // unreachable before that request arrives, the answer must still be that the task is

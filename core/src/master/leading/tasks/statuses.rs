@@ -85,7 +85,7 @@ impl Leading {
     /// Sends a task's status to its framework. The state is translated if the framework is not
     /// partition-aware. Nothing is sent while the framework's scheduler is disconnected. Returns
     /// whether it was sent.
-    pub(in super::super) fn tell(
+    pub(in super::super) fn send_task_status(
         &self,
         framework: FrameworkIndex,
         mut status: Arc<TaskStatus>,
@@ -103,8 +103,9 @@ impl Leading {
         true
     }
 
-    /// Like [`Leading::tell`], for a task that was never launched and therefore has no record.
-    pub(in super::super) fn tell_of_unlaunched(
+    /// Like [`Leading::send_task_status`], for a task that was never launched and therefore has no
+    /// record.
+    pub(in super::super) fn send_unlaunched_status(
         &mut self,
         framework: FrameworkIndex,
         info: &TaskInfo,
@@ -116,7 +117,7 @@ impl Leading {
         let state = rejection.state;
         let mut status = generated_status(out.now, id, state, rejection.reason, &rejection.message);
         status.agent_id = Some(info.agent_id.clone());
-        self.tell(framework, Arc::new(status), out);
+        self.send_task_status(framework, Arc::new(status), out);
         // If a task with the same id is running, reconciliation answers with the state of that
         // task, so the rejected one need not be remembered.
         if self.tasks.find(framework, &info.task_id).is_none() {
@@ -138,8 +139,8 @@ impl Leading {
         }
     }
 
-    /// Like [`Leading::tell_of_unlaunched`], for a task whose `TaskInfo` is invalid.
-    pub(in super::super) fn tell_of_malformed(
+    /// Like [`Leading::send_unlaunched_status`], for a task whose `TaskInfo` is invalid.
+    pub(in super::super) fn send_malformed_status(
         &mut self,
         framework: FrameworkIndex,
         task: &MalformedTask,
@@ -156,7 +157,7 @@ impl Leading {
                 &rejection.message,
             );
             status.agent_id = AgentId::new(&task.agent_id).ok();
-            self.tell(framework, Arc::new(status), out);
+            self.send_task_status(framework, Arc::new(status), out);
             return;
         }
         let framework = &self.frameworks[framework];

@@ -63,7 +63,7 @@ impl Leading {
             self.take_in(task, &update, out);
         }
         let status = update.status;
-        let told = self.tell(framework, status.clone(), out);
+        let told = self.send_task_status(framework, status.clone(), out);
         // Without an update id, no acknowledgement will follow, so the task's record is removed
         // now.
         if let Some(task) = known

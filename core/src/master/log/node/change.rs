@@ -115,7 +115,7 @@ impl Node {
             Err(why) => return ChangeState::Refused(why),
         };
         if let Change::Add(master) = change
-            && let Err(state) = self.meet_learner(master.id, out)
+            && let Err(state) = self.check_learner(master.id, out)
         {
             return state;
         }
@@ -142,7 +142,7 @@ impl Node {
     /// Checks that a new master can be added now: it must answer, have joined as a new incarnation,
     /// and have caught up. Otherwise the error says what it waits for. Until it is added, the
     /// master is not counted in any quorum, so it cannot block the cluster.
-    fn meet_learner(&mut self, master: MasterId, out: &mut Out<'_>) -> Result<(), ChangeState> {
+    fn check_learner(&mut self, master: MasterId, out: &mut Out<'_>) -> Result<(), ChangeState> {
         let of = self.replica.learned_through;
         let near = self.config.chunk_entries_max as u64;
         let Some(coordinator) = &mut self.coordinator else {

@@ -25,7 +25,7 @@ impl Node {
 
     /// Whether to handle a message that only the leader of `ballot` sends. A leader whose ballot is
     /// too low receives a [`Message::Nack`].
-    fn meet_leader(&mut self, from: MasterId, ballot: Ballot, out: &mut Out<'_>) -> bool {
+    fn accept_leader(&mut self, from: MasterId, ballot: Ballot, out: &mut Out<'_>) -> bool {
         if ballot.proposer != from {
             return false;
         }
@@ -66,11 +66,11 @@ impl Node {
             self.compare(from, true, out);
             return;
         }
-        if !self.meet_leader(from, ballot, out) {
+        if !self.accept_leader(from, ballot, out) {
             return;
         }
         // This is the leader's latest incarnation. An earlier one had a lower ballot, which
-        // `meet_leader` rejects.
+        // `accept_leader` rejects.
         let seen = &mut self.replica.seen;
         seen.record(from, incarnation, written, true);
         self.learn(from, ballot, (learned_through, digest), out);
@@ -94,7 +94,7 @@ impl Node {
         learned: (Position, u64),
         out: &mut Out<'_>,
     ) {
-        if self.meet_leader(from, ballot, out) {
+        if self.accept_leader(from, ballot, out) {
             self.learn(from, ballot, learned, out);
         }
     }
@@ -134,7 +134,7 @@ impl Node {
         learned: (Position, u64),
         out: &mut Out<'_>,
     ) {
-        if !self.meet_leader(from, ballot, out) {
+        if !self.accept_leader(from, ballot, out) {
             return;
         }
         match self
@@ -189,7 +189,7 @@ impl Node {
         life: Life,
         out: &mut Out<'_>,
     ) {
-        if !self.meet_leader(from, ballot, out) {
+        if !self.accept_leader(from, ballot, out) {
             return;
         }
         if self.replica.on_fence(from, ballot, joiner, life, out) {
