@@ -1,4 +1,4 @@
-//! The running tasks of a cluster, in one form for all sources. No text in it is trusted.
+//! The running tasks of a cluster, in one form for all sources. All strings in it are untrusted.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -34,9 +34,9 @@ pub struct Catalog {
     pub apps: Vec<Arc<App>>,
 }
 
-/// An application, or the tasks of one framework that have the same name.
+/// An app, or the tasks of one framework that have the same name.
 ///
-/// With `Eq`, two `Arc`s of the same application are compared without reading its tasks.
+/// With `Eq`, two `Arc`s of the same app are compared without reading its tasks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct App {
     pub id: String,
@@ -44,19 +44,19 @@ pub struct App {
     /// The name from the discovery information, or else that of the tasks.
     pub name: String,
     pub labels: BTreeMap<String, String>,
-    /// Tasks list their ports in the same order.
+    /// The app's ports. Its tasks list their ports in the same order.
     pub ports: Vec<ServicePort>,
-    /// Only those in the state `TASK_RUNNING`. A task that is being killed is not among them.
+    /// The tasks in the state `TASK_RUNNING`, except those that are being killed.
     pub tasks: Vec<Task>,
     /// The ids of the tasks that are about to be killed. Only Marathon's API reports them.
     pub draining: Vec<String>,
-    /// The fewest instances of an application that is scaled by load.
+    /// The minimum number of instances of an autoscaled app.
     pub instances_min: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ServicePort {
-    /// 0 if there is none.
+    /// The service port; 0 if there is none.
     pub number: u16,
     /// Whether a health check uses HTTP on this port.
     pub is_http: bool,
@@ -97,7 +97,7 @@ impl Port {
             number,
             is_in_container: false,
             name: name.map(str::to_owned),
-            // Some frameworks name an application's protocol, such as `http`.
+            // Some frameworks give an application protocol here, such as `http`.
             is_tcp: has("tcp") || !has("udp"),
             is_udp: has("udp") || protocols.is_empty(),
         }

@@ -1,7 +1,7 @@
 //! Gives load balancers the secrets that contain a certificate and its key.
 //!
-//! This is the only route that shows a caller values. So it needs a right that no other pattern
-//! includes, and it returns nothing but the PEM blocks of a chain and a key.
+//! This is the only route that shows secret values to a principal. So it requires a permission that
+//! no other pattern includes, and it returns only the PEM blocks of a chain and a key.
 
 use crate::http::master::MasterHttp;
 use axum::body::Body;
@@ -27,8 +27,9 @@ use x509_parser::extensions::GeneralName;
 /// has a `version` and a `certificate` or a `problem` for each name whose version differs.
 pub const PATH: &str = "/security/secrets/certificates";
 
-/// Begins the patterns for this route in a principal's secrets. No secret has a colon in its name.
-const RIGHT: &str = "tls:";
+/// The prefix of the patterns in a principal's secrets that grant access to this route. No secret
+/// has a colon in its name.
+const PERMISSION_PREFIX: &str = "tls:";
 const NAMES_MAX: usize = 100;
 const VALUE_BYTES_MAX: usize = 64 << 10;
 
@@ -44,7 +45,8 @@ struct Certificate {
 }
 
 fn may_read(rights: &Rights, name: &str) -> bool {
-    let mut patterns = (rights.secrets.iter()).filter_map(|one| one.strip_prefix(RIGHT));
+    let mut patterns =
+        (rights.secrets.iter()).filter_map(|one| one.strip_prefix(PERMISSION_PREFIX));
     rights.is_admin() || patterns.any(|pattern| covers(pattern, name))
 }
 
@@ -64,10 +66,10 @@ pub async fn serve(
     let mut given = Vec::new();
     for (name, known) in &wanted {
         let found = match access.secrets.get(name) {
-            // Balancers ask every second, so a refusal gets no line in the audit log.
+            // Load balancers poll every second, so refusals are not audited.
             _ if !may_read(caller.rights(), name) => {
                 let caller = caller.name().unwrap_or_default();
-                let fix = format!("tepui principal set {caller} --secrets '{RIGHT}%'");
+                let fix = format!("tepui principal set {caller} --secrets '{PERMISSION_PREFIX}%'");
                 json!({ "version": 0, "problem": format!("{caller} may not read it: {fix}") })
             }
             None => {
@@ -94,8 +96,9 @@ pub async fn serve(
     Ok(reply::json(&answer, None))
 }
 
-/// No error quotes the value. Whether the key belongs to the certificate is left to the balancer's
-/// TLS library, which supports more kinds of keys than ours.
+/// Parses a secret as a certificate chain and a key. Errors never quote the value. The load
+/// balancer's TLS library checks that the key matches, because it supports more kinds of keys than
+/// ours.
 fn read(value: &[u8]) -> Result<Certificate, &'static str> {
     if value.len() > VALUE_BYTES_MAX {
         return Err("it has more than 64 KiB");
@@ -136,7 +139,7 @@ fn read(value: &[u8]) -> Result<Certificate, &'static str> {
         })
         .collect();
     let parsed = parsed.map_err(|_| "one of its certificates is invalid")?;
-    // Some authorities deliver the chain with the server's certificate last.
+    // Some CAs deliver the chain with the server's certificate last.
     let has_issued = |one: &X509Certificate<'_>| {
         let mut others = parsed.iter().filter(|own| own.subject() != one.subject());
         others.any(|other| other.issuer() == one.subject())

@@ -84,7 +84,7 @@ counters! {
 /// The counters for a message that may be invalid. The effects of the message show whether it is
 /// valid, so it is counted after it was handled.
 #[derive(Clone, Copy, Debug)]
-struct Judged {
+struct ValidityCounters {
     valid: Counter,
     invalid: Counter,
     is_valid: bool,
@@ -95,7 +95,7 @@ struct Judged {
 pub struct Counters {
     counts: Arc<[AtomicU64; COUNT]>,
     statistics: Arc<Mutex<LeaderStatistics>>,
-    judged: Option<Judged>,
+    judged: Option<ValidityCounters>,
 }
 
 impl Default for Counters {
@@ -143,15 +143,15 @@ impl Counters {
             Input::FromScheduler { peer, message } | Input::FromPrincipal { peer, message, .. } => {
                 self.heard_scheduler(*peer, message);
             }
-            Input::Disconnected { peer } => self.statistics().frameworks.hung_up(*peer),
+            Input::Disconnected { peer } => self.statistics().frameworks.disconnected(*peer),
             _ => {}
         }
     }
 
     /// Counts the current message as `valid` or `invalid` after it was handled. `is_valid` applies
     /// unless an effect changes it with [`Counters::is`].
-    fn judge(&mut self, valid: Counter, invalid: Counter, is_valid: bool) {
-        self.judged = Some(Judged {
+    fn count_by_validity(&mut self, valid: Counter, invalid: Counter, is_valid: bool) {
+        self.judged = Some(ValidityCounters {
             valid,
             invalid,
             is_valid,
@@ -174,16 +174,16 @@ impl Counters {
             FromAgent::Register { .. } => C::RegisterAgent,
             FromAgent::Reregister(_) => C::ReregisterAgent,
             FromAgent::Update(_) => {
-                self.judge(C::ValidUpdate, C::InvalidUpdate, true);
+                self.count_by_validity(C::ValidUpdate, C::InvalidUpdate, true);
                 C::StatusUpdate
             }
             FromAgent::ExecutorMessage { .. } => {
-                self.judge(C::ValidExecutorMessage, C::InvalidExecutorMessage, false);
+                self.count_by_validity(C::ValidExecutorMessage, C::InvalidExecutorMessage, false);
                 C::ExecutorMessage
             }
             FromAgent::ExecutorExited { .. } => C::ExecutorExited,
             FromAgent::Operation(_) => {
-                self.judge(C::ValidOperationUpdate, C::InvalidOperationUpdate, true);
+                self.count_by_validity(C::ValidOperationUpdate, C::InvalidOperationUpdate, true);
                 C::OperationUpdate
             }
             FromAgent::Unregister => C::UnregisterAgent,
@@ -212,17 +212,17 @@ impl Counters {
             Call::Suppress { .. } => C::Suppress,
             Call::Kill { .. } => C::KillTask,
             Call::Acknowledge { .. } => {
-                self.judge(C::ValidAcknowledge, C::InvalidAcknowledge, false);
+                self.count_by_validity(C::ValidAcknowledge, C::InvalidAcknowledge, false);
                 C::Acknowledge
             }
             Call::Reconcile { .. } => C::Reconcile,
             Call::Message { .. } => {
-                self.judge(C::ValidFrameworkMessage, C::InvalidFrameworkMessage, false);
+                self.count_by_validity(C::ValidFrameworkMessage, C::InvalidFrameworkMessage, false);
                 C::FrameworkMessage
             }
             Call::AcknowledgeOperationStatus { .. } => {
                 let invalid = C::InvalidAcknowledgeOperation;
-                self.judge(C::ValidAcknowledgeOperation, invalid, false);
+                self.count_by_validity(C::ValidAcknowledgeOperation, invalid, false);
                 C::AcknowledgeOperation
             }
             Call::ReconcileOperations { .. } => C::ReconcileOperations,
@@ -233,7 +233,7 @@ impl Counters {
     }
 
     /// Counts a message that is sent to an agent.
-    pub fn told_agent(&mut self, message: &ToAgent) {
+    pub fn sent_to_agent(&mut self, message: &ToAgent) {
         use Counter as C;
         match message {
             ToAgent::Acknowledge { .. } => self.is(C::ValidAcknowledge, true),
@@ -248,14 +248,14 @@ impl Counters {
     }
 
     /// Counts a message that is sent to a scheduler.
-    pub fn told_scheduler(&mut self, peer: Peer, message: &ToScheduler) {
+    pub fn sent_to_scheduler(&mut self, peer: Peer, message: &ToScheduler) {
         use tepui_core::message::scheduler::Event;
         match message {
             ToScheduler::Event(event) => {
                 if matches!(event, Event::Message { .. }) {
                     self.is(Counter::ValidExecutorMessage, true);
                 }
-                self.statistics().frameworks.told(peer, event);
+                self.statistics().frameworks.sent(peer, event);
             }
             ToScheduler::Reply { result, .. } => {
                 if result.is_err() {

@@ -1,9 +1,9 @@
 //! The master: the core's `MasterNode` on a real host.
 //!
-//! - [`cli`]: the flags of `tepui master`, and its start.
+//! - [`cli`]: the flags of `tepui master`, and its startup.
 //! - [`node`]: the ports that perform its effects.
-//! - [`http`]: Mesos' APIs, its classic endpoints, and the web interface of `tepui-page`.
-//! - [`security`]: the authority of a secure cluster.
+//! - [`http`]: Mesos' APIs, its classic endpoints, and the web UI of `tepui-page`.
+//! - [`security`]: the CA, tokens and keys of a secure cluster.
 //! - [`peers`]: who may connect.
 //! - [`counters`]: what the metrics count.
 //! - `zookeeper`: publishes the leader in ZooKeeper.

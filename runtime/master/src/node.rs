@@ -61,7 +61,7 @@ pub struct MasterPorts {
     pub streams: Streams,
     /// Which master leads, for the tokio tasks that serve clients.
     pub leader: Leader,
-    /// Who may do what, for the same tasks.
+    /// The principals and their permissions, for the tokio tasks that serve clients.
     pub access: crate::security::Replica,
     /// Where the refusals of the state machine go, for the audit log.
     pub connections: Connections,
@@ -75,21 +75,21 @@ pub struct MasterPorts {
     pub saved_masters: SavedMasters,
     /// Subscribers to the cluster's events.
     pub events: Events,
-    /// The copy of the leader's state for the web interface.
+    /// The copy of the leader's state for the web UI.
     pub mirror: Mirror,
     /// Events on their way to the timeline.
     pub unexplained: Unexplained,
     /// The metrics.
     pub counters: Counters,
     /// The last write to `journal` that was reported to the state machine as durable.
-    pub told_log: WriteSequence,
+    pub reported_log: WriteSequence,
     /// The last write to `snapshot` that was reported to the state machine as durable.
-    pub told_snapshot: WriteSequence,
+    pub reported_snapshot: WriteSequence,
 }
 
 impl MasterPorts {
     fn noticed(&mut self, now: Now, notice: &Notice) {
-        tell(notice);
+        collect(notice);
         if let Notice::Cluster(leading::Notice::Denied { who, action, why }) = notice {
             self.connections.denied(who, action, why);
         }
@@ -127,11 +127,11 @@ impl Ports<MasterNode> for MasterPorts {
         match effect {
             Effect::ToMaster { to, message } => self.masters.send(to, message),
             Effect::ToAgent { peer, message } => {
-                self.counters.told_agent(&message);
+                self.counters.sent_to_agent(&message);
                 self.agents.send(peer, message);
             }
             Effect::ToScheduler { peer, message } => {
-                self.counters.told_scheduler(peer, &message);
+                self.counters.sent_to_scheduler(peer, &message);
                 let greeted = greeted(&message).cloned();
                 match self.streams.send(peer, message) {
                     Some(message) => self.schedulers.send(peer, message),
@@ -195,7 +195,8 @@ impl Ports<MasterNode> for MasterPorts {
 
     fn observe(&mut self, machine: &MasterNode) {
         self.counters.settle(machine);
-        // This is first: a handler that sees this master lead must see its state too.
+        // Update the access state first: a handler that sees this master as the leader must see its
+        // state too.
         self.access.observe(machine);
         self.leader.observe(machine);
         let membership = machine.log().membership();
@@ -213,14 +214,14 @@ impl Ports<MasterNode> for MasterPorts {
     fn persisted(&mut self) -> Result<Option<Input>, Ended> {
         let failed = |error: tepui_node::disk::DiskError| Ended::Failed(error.to_string());
         let up_to = self.journal.durable().map_err(failed)?;
-        if up_to > self.told_log {
-            self.told_log = up_to;
+        if up_to > self.reported_log {
+            self.reported_log = up_to;
             let lane = Lane::Log;
             return Ok(Some(Input::Persisted { lane, up_to }));
         }
         let up_to = self.snapshot.durable().map_err(failed)?;
-        if up_to > self.told_snapshot {
-            self.told_snapshot = up_to;
+        if up_to > self.reported_snapshot {
+            self.reported_snapshot = up_to;
             let lane = Lane::Snapshot;
             return Ok(Some(Input::Persisted { lane, up_to }));
         }
@@ -238,7 +239,7 @@ fn greeted(message: &scheduler::ToScheduler) -> Option<&FrameworkId> {
     }
 }
 
-fn tell(notice: &Notice) {
+fn collect(notice: &Notice) {
     match notice {
         Notice::Cluster(leading::Notice::Probe(_)) => tracing::debug!("{notice}"),
         Notice::Elected { .. }
@@ -286,9 +287,9 @@ pub struct MasterPeers {
     pub newest: NewestLinks,
     /// The node's own runtime, on which links from other masters are read.
     pub own: Runtime,
-    /// The nodes of the release 1cf39c78 that have connected.
+    /// The nodes with version 1 of the wire format that have connected.
     pub old_callers: Arc<OldCallers>,
-    /// Checks the names of peers.
+    /// Authenticates peers.
     pub guard: PeerGuard,
 }
 
@@ -332,7 +333,7 @@ impl MasterPeers {
             Ok(admitted) => admitted,
             Err(why) => return stream.refuse(&why).await,
         };
-        let told = match hello.kind {
+        let sent = match hello.kind {
             Kind::Master(from) => {
                 if self.admits(from, &hello) {
                     let peers = self.clone();
@@ -360,22 +361,22 @@ impl MasterPeers {
                     ended = converse(stream.split(), requests, &self.node, to_input) => Some(ended),
                     () = admitted.cut() => None,
                 };
-                tracing::debug!(?peer, ?ended, "an agent's connection is over");
+                tracing::debug!(?peer, ?ended, "an agent's connection is closed");
                 self.agents.ended(peer)
             }
             Kind::Scheduler => {
                 let requests = self.schedulers.open(peer);
                 let to_input = |message| peers::call(peer, admitted.subscriber(), message);
-                // A scheduler that is cut receives the reason when it connects again.
+                // A scheduler that is disconnected here receives the reason when it reconnects.
                 let ended = tokio::select! {
                     ended = converse(stream.split(), requests, &self.node, to_input) => Ok(ended),
                     why = admitted.follow(&self.node) => Err(why),
                 };
-                tracing::debug!(?peer, ?ended, "a scheduler's connection is over");
+                tracing::debug!(?peer, ?ended, "a scheduler's connection is closed");
                 self.schedulers.ended(peer)
             }
         };
-        if told {
+        if sent {
             self.node.input(Input::Disconnected { peer }).await;
         }
     }
@@ -387,9 +388,10 @@ impl MasterPeers {
         if !fits && self.cluster.refuse(hello.history) {
             tracing::warn!(
                 "refused master {} at {}: its log is of another cluster. Before you change \
-                 anything, ask each with 'tepui masters list --master' whose masters it knows; the \
-                 one that is in the wrong cluster joins this one with an empty --work_dir. Keep \
-                 its former one: it contains the agents, quotas, apps and jobs of that cluster",
+                 anything, run 'tepui masters list --master' for each of them to see which \
+                 masters it lists; the one that is in the wrong cluster joins this one with an \
+                 empty --work_dir. Keep its previous one: it contains the agents, quotas, apps \
+                 and jobs of that cluster",
                 from.0,
                 hello.address
             );

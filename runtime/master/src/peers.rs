@@ -33,7 +33,7 @@ const REFUSAL_INTERVAL: Duration = Duration::from_secs(60);
 /// How many causes are remembered in that time. Further ones are audited at each attempt.
 const REFUSALS_MAX: usize = 4_096;
 
-const NO_NAME: &str = "The cluster is secure now, and this connection has proved no name.";
+const NO_NAME: &str = "The cluster is secure now, and this connection is not authenticated.";
 
 /// The open connections of masters, agents and schedulers.
 #[derive(Clone, Debug, Default)]
@@ -45,7 +45,7 @@ struct Shared {
     /// Who was refused by the core, the action, and why.
     denials: Mutex<Vec<[String; 3]>>,
     has_denials: Notify,
-    /// When the present [`REFUSAL_INTERVAL`] began, and the causes that were audited in it.
+    /// When the current [`REFUSAL_INTERVAL`] started, and the causes that were audited in it.
     refusals: Mutex<Option<(Instant, BTreeSet<String>)>>,
 }
 
@@ -61,7 +61,7 @@ struct Entry {
 
 impl Entry {
     /// Why the connection must end. Tokens are checked by [`Admitted::follow`].
-    fn flaw(&self, mode: Mode, access: &Access) -> Option<&'static str> {
+    fn disconnect_reason(&self, mode: Mode, access: &Access) -> Option<&'static str> {
         if self.caller.is_open() {
             return (mode == Mode::Secure).then_some(NO_NAME);
         }
@@ -73,17 +73,16 @@ impl Entry {
         };
         match access.hosts.get(&host) {
             Some(host) if host.revoked.is_some() => Some("Its host was revoked."),
-            // This key could renew, so a rotation need not disconnect the whole cluster.
+            // The host may renew with this key anyway, so a CA rotation need not disconnect the
+            // whole cluster.
             Some(host) if *host.key.0 == certificate.key && host.master == master => None,
-            _ => certificate
-                .is_retired()
-                .then_some("Its authority was retired."),
+            _ => certificate.is_retired().then_some("Its CA was retired."),
         }
     }
 }
 
 impl Connections {
-    /// The peers that have proved no name. They lose their connections when the cluster is secure.
+    /// The unauthenticated peers. They are disconnected when the cluster becomes secure.
     #[must_use]
     pub fn plain(&self) -> Vec<String> {
         let open = self.0.open.lock();
@@ -94,7 +93,7 @@ impl Connections {
     }
 
     fn is_new_refusal(&self, caller: &Caller, why: &str) -> bool {
-        // Times in the text differ between two attempts.
+        // Remove digits: the message may contain times, which differ between attempts.
         let why = why.replace(|c: char| c.is_ascii_digit(), "");
         let cause = format!("{} {} {why}", caller.address(), caller.identity().name);
         let mut refusals = self.0.refusals.lock();
@@ -106,14 +105,14 @@ impl Connections {
         }
     }
 
-    /// Notes that `peer` is an agent of a former release.
+    /// Records that `peer` is an agent of an earlier release.
     pub(crate) fn note_outdated_agent(&self, peer: Peer) {
         if let Some(entry) = self.0.open.lock().get_mut(&peer) {
             entry.is_outdated_agent = true;
         }
     }
 
-    /// The address of one connected agent of a former release.
+    /// The address of one connected agent of an earlier release.
     pub(crate) fn outdated_agent(&self) -> Option<IpAddr> {
         let open = self.0.open.lock();
         let previous = open.values().find(|entry| entry.is_outdated_agent);
@@ -139,7 +138,7 @@ fn name(kind: Kind) -> String {
     }
 }
 
-/// Admits peers, and ends their connections when they lose their names.
+/// Admits peers, and disconnects them when their credentials become invalid.
 #[derive(Clone, Debug)]
 pub struct PeerGuard {
     /// Checks certificates and tokens.
@@ -151,21 +150,22 @@ pub struct PeerGuard {
 }
 
 impl PeerGuard {
-    /// Cuts the connections of revoked hosts and of peers without a name, and audits the core's
-    /// refusals. One task does this for all, so that a host that joins does not wake all agents.
+    /// Disconnects revoked hosts and unauthenticated peers, and audits the core's refusals. One
+    /// task does this for all connections, so that a joining host does not wake all agents' tasks.
     pub async fn run(mut self) {
         let shared = Arc::clone(&self.connections.0);
         let mut checked = None;
         loop {
             let mode = self.gate.mode();
             let access = self.access.borrow_and_update().clone();
-            // This process learns of a retired authority later than the registry does.
+            // Also watch the identity: this process learns of a retired CA later than the registry
+            // does.
             let now = Some((mode, access.revision, security::identity()));
             if checked != now {
                 checked = now;
                 let mut cut = Vec::new();
                 shared.open.lock().retain(|_, entry| {
-                    let Some(why) = entry.flaw(mode, &access) else {
+                    let Some(why) = entry.disconnect_reason(mode, &access) else {
                         return true;
                     };
                     entry.cut.notify_one();
@@ -205,10 +205,10 @@ impl PeerGuard {
             .audit(caller, &request, StatusCode::FORBIDDEN, why);
     }
 
-    /// Checks that a native connection may be what its hello claims.
+    /// Checks that a native connection may act as the kind of node that its hello claims.
     ///
     /// # Errors
-    /// The sentence for the peer. It is audited.
+    /// The message for the peer. The refusal is audited.
     pub(crate) async fn admit(
         &self,
         peer: Peer,
@@ -228,13 +228,13 @@ impl PeerGuard {
         let credential = credential.transpose().map_err(nameless)?;
         let caller = match self.gate.identify(arrival, credential.as_ref()).await {
             Ok(caller) => caller,
-            // The gate's sentence is for clients of HTTP, and suggests a token.
+            // The gate's message is meant for HTTP clients, and would wrongly suggest a token.
             Err(_) if hello.kind != Kind::Scheduler && arrival.peer.is_none() => {
                 self.gate.anonymous(arrival)
             }
             Err(why) => return Err(nameless(why)),
         };
-        if let Some(needed) = lacking(hello.kind, &caller) {
+        if let Some(needed) = missing_credential(hello.kind, &caller) {
             let why = format!(
                 "This cluster is secure: to connect as {}, {needed}.",
                 name(hello.kind)
@@ -247,9 +247,9 @@ impl PeerGuard {
         Ok(self.watch(peer, hello.kind, caller, (arrival.clone(), credential)))
     }
 
-    /// Waits until the registry has the founding of `tepui init`. Before that the core decides as
-    /// in an insecure cluster: it would give a scheduler no name, and so its tasks to no app or
-    /// job.
+    /// Waits until the registry contains the initial state from `tepui init`. Before that the core
+    /// behaves as in an insecure cluster: a scheduler would get no principal, and its tasks would
+    /// belong to no app or job.
     async fn founded(&self) -> Result<(), String> {
         let mut access = self.access.clone();
         let founded = access.wait_for(|access| access.mode != Mode::Open);
@@ -259,7 +259,7 @@ impl PeerGuard {
         }
     }
 
-    /// Adds a connection whose caller has proved its name with `proof`.
+    /// Registers a connection whose caller has authenticated with `proof`.
     pub(crate) fn watch(
         &self,
         peer: Peer,
@@ -280,7 +280,7 @@ impl PeerGuard {
         // `run` may have handled a change since the caller was identified.
         let mode = self.gate.mode();
         let access = self.access.borrow().clone();
-        match entry.flaw(mode, &access) {
+        match entry.disconnect_reason(mode, &access) {
             Some(_) => cut.notify_one(),
             None => drop(open.insert(peer, entry)),
         }
@@ -299,7 +299,7 @@ impl PeerGuard {
 }
 
 /// What a caller lacks to connect as `kind`.
-fn lacking(kind: Kind, caller: &Caller) -> Option<&'static str> {
+fn missing_credential(kind: Kind, caller: &Caller) -> Option<&'static str> {
     match (kind, caller.node()) {
         _ if caller.is_open() => None,
         (Kind::Master(claimed), Some(Name::Master { id, .. })) if claimed.0 == *id => None,
@@ -352,17 +352,19 @@ impl Drop for Admitted {
 }
 
 impl Admitted {
-    /// Completes when the host is revoked, or when the peer needs a name and has none.
+    /// Completes when the host is revoked, or when the cluster becomes secure and the peer is
+    /// unauthenticated.
     pub(crate) async fn cut(&self) {
         self.cut.notified().await;
     }
 
-    /// The scheduler's principal, with its latest rights.
+    /// The scheduler's principal, with its latest permissions.
     pub(crate) fn subscriber(&self) -> Option<Arc<Subscriber>> {
         self.subscriber.lock().clone()
     }
 
-    /// Writes the connection's host into a registration, over what the agent has claimed.
+    /// Overwrites the host that an agent claims in its registration with the connection's
+    /// authenticated host.
     pub(crate) fn stamped(&self, mut message: ToMaster) -> ToMaster {
         let info = match &mut message {
             ToMaster::Register { info, .. } => info,
@@ -373,17 +375,17 @@ impl Admitted {
         message
     }
 
-    /// Waits until a scheduler's rights change.
+    /// Waits until a scheduler's permissions change.
     ///
     /// # Errors
-    /// Why its connection must end.
+    /// The reason why its connection must be closed.
     async fn next_rights(&self) -> Result<Arc<Subscriber>, String> {
         let Some(before) = self.subscriber() else {
             self.cut().await;
             return Err(String::from(if self.caller.is_open() {
                 NO_NAME
             } else {
-                "This host was revoked, or its authority was retired."
+                "This host was revoked, or its CA was retired."
             }));
         };
         let (mut access, (arrival, credential)) = (self.guard.access.clone(), &self.proof);
@@ -413,7 +415,8 @@ impl Admitted {
         }
     }
 
-    /// Passes the changes of a scheduler's rights to the core. Returns why its connection must end.
+    /// Passes changes of a scheduler's permissions to the core. Returns the reason why its
+    /// connection must be closed.
     pub(crate) async fn follow(&self, node: &Handle<MasterNode>) -> String {
         loop {
             match self.next_rights().await {
@@ -449,7 +452,7 @@ mod tests {
     use std::net::IpAddr;
     use tepui_node::access::{Audit, Identifying, IdentityProvider};
 
-    /// A master of `tepui init` is secure from its start, whatever its registry has yet.
+    /// A master created by `tepui init` is secure from the start, even while its registry is empty.
     #[derive(Debug)]
     struct Founder;
 

@@ -30,11 +30,11 @@ use tepui_node::http::reply::{Parameters, empty, json, text};
 use tepui_security::seal::secret_context;
 use tepui_security::secrets::{self as api, Delete, Fetch, List, Listed, Set, Value, Values};
 
-/// Room for the largest value in Base64.
+/// The maximum body size, enough for the largest value in Base64.
 const BODY_BYTES_MAX: usize = 2 * SECRET_BYTES_MAX;
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long a list waits for a change. Our clients wait for 10 s.
+/// How long a list request waits for a change. It is below our clients' timeout of 10 s.
 const WAIT_MAX: Duration = Duration::from_secs(7);
 
 type Answer = Result<Response, Response>;
@@ -61,7 +61,7 @@ pub fn router(master: MasterHttp) -> Routes {
 /// What a request for `path` needs; `None` for other routes.
 pub fn need(path: &str) -> Option<Need> {
     match path {
-        // Instances of schedulers have no verb, but need the list.
+        // Scheduler instances need the list, but have no verb for it.
         api::LIST => Some(Need::Named),
         api::SET | api::DELETE => Some(Need::Partly(Action::UpdateSecrets)),
         api::FETCH => Some(Need::Node),
@@ -159,7 +159,8 @@ async fn set(State(master): State<MasterHttp>, caller: Caller, head: Parts, body
     }
     let security = &master.security;
     let context = secret_context(name);
-    // A script that stores all its secrets again must not restart their apps.
+    // Ignore an unchanged value: a script that stores all its secrets again must not restart their
+    // apps.
     let stored = security
         .access()
         .secrets
@@ -265,7 +266,8 @@ async fn fetch(
         let launched = |id| leading.launched_on_host(None, &asked.framework_id, id);
         let is_inherited =
             task.is_none() && of(None)?.is_some_and(|one| launched(&one.task_id).is_none());
-        // Other frameworks may pass on the labels of their users, who must not revive a value.
+        // Only the built-in schedulers may pin a previous value. Other frameworks may pass on their
+        // users' labels, and those users must not revive old values.
         let mut schedulers = node.registry().schedulers().values();
         let may_pin = schedulers.any(|one| one.term().framework_id == asked.framework_id);
         Some((task.cloned(), is_inherited, may_pin))
@@ -275,8 +277,9 @@ async fn fetch(
         .await
         .flatten()
         .ok_or_else(|| to_leader(None, api::FETCH))?;
-    // Only the agent's report proves a launch by a former leader, and a stolen agent can invent
-    // one. With this status the agent drops the task, and the scheduler launches another.
+    // Only the agent's report shows that a previous leader launched the task, and a compromised
+    // agent could forge it. This status makes the agent drop the task, and the scheduler launches
+    // another.
     if is_inherited {
         return Err(refusal(StatusCode::GONE));
     }

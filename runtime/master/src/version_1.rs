@@ -1,5 +1,5 @@
-//! Nodes of the release 1cf39c78 that connect to this master. They use wire version 1, so no
-//! message can be exchanged with them. But they show that a cluster exists already.
+//! Nodes with version 1 of the wire format that connect to this master. No message can be exchanged
+//! with them, but they show that a cluster already exists.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -54,7 +54,7 @@ impl OldCallers {
             return;
         }
         tracing::warn!(
-            "refused {who} at {}: it runs the release 1cf39c78 with wire version 1, and this \
+            "refused {who} at {}: it runs a release before 0.2.0 with wire version 1, and this \
              master has version {VERSION}. Stop all nodes of that release, and start this one on \
              their own --work_dir, which it converts. An empty --work_dir has none of their data",
             from.ip()
@@ -81,9 +81,9 @@ impl OldCallers {
         is_due
     }
 
-    /// Whether to drop `message`, so that this master does not help to begin an empty cluster in
-    /// place of the old one. A new cluster begins only when each master has found that all others
-    /// are empty too. The master still joins masters that have a log.
+    /// Whether to drop `message`, so that this master does not help to create an empty cluster in
+    /// place of the old one. A new cluster is created only when each master has found that all
+    /// others are empty too. This master still joins masters that have a log.
     pub fn blocks(&self, message: &Message) -> bool {
         let Message::StatusReply { status, .. } = message else {
             return false;
@@ -92,9 +92,9 @@ impl OldCallers {
         let blocks = is_blank && !self.warned.lock().is_empty();
         if blocks && !self.has_blocked.swap(true, Ordering::Relaxed) {
             tracing::error!(
-                "no new cluster is begun with empty masters, because nodes of the release 1cf39c78 \
-                 have connected: start the masters on their former --work_dir. To begin an empty \
-                 cluster all the same, stop the old nodes and start this master again"
+                "not creating a new cluster from empty masters, because nodes of a release \
+                 before 0.2.0 have connected: start the masters on their previous --work_dir. To \
+                 create an empty cluster anyway, stop the old nodes and start this master again"
             );
         }
         blocks

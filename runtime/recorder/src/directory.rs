@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 /// recorder deletes its segments too.
 const RESERVED_BYTES: u64 = 1 << 30;
 
-/// A node that restarts repeatedly makes many small segments.
+/// The maximum number of segments. A node that restarts repeatedly creates many small ones.
 const SEGMENTS_MAX: usize = 1000;
 
 /// A quiet node begins a segment this often, so that an incident needs only a part of its history.
@@ -77,7 +77,7 @@ fn create(path: &Path) -> io::Result<File> {
     options.write(true).create_new(true).mode(0o600).open(path)
 }
 
-/// Makes the directory, and reads or makes its key.
+/// Creates the directory, and reads or generates its key.
 pub fn key(directory: &Path) -> io::Result<Key> {
     let path = directory.join("placeholders.key");
     let stored = fs::read(&path).ok().and_then(|bytes| bytes.try_into().ok());
@@ -85,7 +85,8 @@ pub fn key(directory: &Path) -> io::Result<Key> {
     // A crash may have left zeros.
     if bytes == [0; 16] {
         File::open("/dev/urandom")?.read_exact(&mut bytes)?;
-        // On a full disk the key serves only this process, which records once there is space.
+        // On a full disk the key is not stored, and only this process uses it. Recording starts
+        // once there is space.
         let _ = make(directory);
         let _ = fs::remove_file(&path);
         let _ = create(&path).and_then(|mut file| file.write_all(&bytes));
@@ -94,7 +95,7 @@ pub fn key(directory: &Path) -> io::Result<Key> {
     Ok(Key([key as u64, (key >> 64) as u64]))
 }
 
-/// Keeps other processes from the directory, because each would delete the segments of the other.
+/// Locks the directory, because two processes would delete each other's segments.
 pub fn lock(directory: &Path) -> io::Result<Option<File>> {
     // The first write reports a directory that cannot be made or opened.
     let Ok(file) = make(directory).and_then(|()| File::open(directory)) else {
@@ -110,7 +111,8 @@ pub fn lock(directory: &Path) -> io::Result<Option<File>> {
     }
 }
 
-/// A missing parent is an error: a work directory that was deleted must stay so.
+/// Creates the directory. A missing parent is an error, so that a deleted work directory is not
+/// recreated.
 fn make(directory: &Path) -> io::Result<()> {
     match DirBuilder::new().mode(0o700).create(directory) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
@@ -123,7 +125,7 @@ fn make(directory: &Path) -> io::Result<()> {
 struct Open {
     file: File,
     began: Instant,
-    /// `None` until the state is complete.
+    /// The size of the segment's state. `None` until the state is completely written.
     state_bytes: Option<u64>,
 }
 
@@ -135,7 +137,7 @@ pub struct Directory {
     segments: VecDeque<Listed>,
     open: Option<Open>,
     /// The reason for the gap, which is logged only once.
-    trouble: String,
+    gap_reason: String,
 }
 
 impl Directory {
@@ -146,7 +148,7 @@ impl Directory {
             size,
             reserved: RESERVED_BYTES,
             open: None,
-            trouble: String::new(),
+            gap_reason: String::new(),
         }
     }
 
@@ -158,8 +160,8 @@ impl Directory {
         self.segments.back().map_or(0, |segment| segment.bytes)
     }
 
-    /// States are copied seldom in relation to their size: after four times as many bytes of steps,
-    /// if the size of the recording allows it.
+    /// Whether to start a new segment. Copying the state is costly, so this happens only after
+    /// steps of four times its size, if the size of the recording allows that.
     pub fn is_segment_full(&self) -> bool {
         self.open.as_ref().is_some_and(|open| {
             let state = open.state_bytes.unwrap_or(0);
@@ -169,7 +171,8 @@ impl Directory {
         })
     }
 
-    /// Whether the disk has more than the reserve. Far below that, it deletes one segment.
+    /// Whether the disk has more than [`RESERVED_BYTES`] free. If it has far less, one segment is
+    /// deleted.
     pub fn has_space(&mut self) -> bool {
         let Ok(disk) = rustix::fs::statvfs(&self.path) else {
             // The next write reports what is wrong.
@@ -226,7 +229,7 @@ impl Directory {
         match &mut self.open {
             Some(open) if is_whole => {
                 open.state_bytes = Some(bytes);
-                if !std::mem::take(&mut self.trouble).is_empty() {
+                if !std::mem::take(&mut self.gap_reason).is_empty() {
                     tracing::info!("the flight recorder continues");
                 }
             }
@@ -273,9 +276,9 @@ impl Directory {
 
     /// Ends the open segment with a gap.
     pub fn give_up(&mut self, why: &str) {
-        if self.trouble != why {
+        if self.gap_reason != why {
             tracing::warn!("the flight recorder pauses: {why}");
-            why.clone_into(&mut self.trouble);
+            why.clone_into(&mut self.gap_reason);
         }
         self.end(why);
     }

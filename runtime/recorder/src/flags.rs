@@ -35,20 +35,20 @@ pub struct Recording {
 }
 
 impl RecordingFlags {
-    /// The directory. It may have segments although the recorder is off now.
+    /// The recording's directory. It may contain segments even if the recorder is off now.
     #[must_use]
     pub fn directory(&self, work_dir: &Path) -> PathBuf {
         let given = self.recording_dir.clone();
         given.unwrap_or_else(|| work_dir.join("recording"))
     }
 
-    /// Whether the recorder is asked for, but has no directory unless there is a work directory.
+    /// Whether the recorder is enabled without `--recording_dir`, and so requires a work directory.
     #[must_use]
     pub fn needs_work_dir(&self) -> bool {
         self.recording_size.is_some_and(|size| size > 0) && self.recording_dir.is_none()
     }
 
-    /// `None` if the recorder is off.
+    /// The recording settings for a node. `None` if the recorder is off.
     #[must_use]
     pub fn of(&self, role: &'static str, node: String, work_dir: &Path) -> Option<Recording> {
         let default = if role == "master" { SIZE_OF_MASTERS } else { 0 };
@@ -72,7 +72,7 @@ fn size(text: &str) -> Result<u64, String> {
         _ if ["off", "0"].contains(&text) => Ok(0),
         Some(bytes) if bytes >= 64 << 10 => Ok(bytes),
         _ => Err(String::from(
-            "give a size from 64KB on, such as 512MB or 2GB, or `off`",
+            "give a size of at least 64KB, such as 512MB or 2GB, or `off`",
         )),
     }
 }

@@ -19,7 +19,7 @@ pub const STRETCH: u8 = b'P';
 /// Text that says why the segment ends. A segment of a process that was killed has none.
 pub const END: u8 = b'E';
 
-/// The texts of an [`END`] after which nothing is missing.
+/// The payloads of an [`END`] frame that is not followed by a gap.
 pub const CONTINUED: &str = "continued";
 pub const STOPPED: &str = "stopped";
 
@@ -38,7 +38,7 @@ const HEAD_BYTES: usize = 16;
 #[serde(default)]
 pub struct Header {
     pub release: String,
-    /// Empty if the build does not name it.
+    /// The commit of the build. Empty if it is unknown.
     pub commit: String,
     /// `master`, `agent`, `service` or `cron`.
     pub role: String,
@@ -49,7 +49,7 @@ pub struct Header {
     pub at: i64,
 }
 
-/// What the page shows of some steps.
+/// The log lines and gauges of a run of steps, for display.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Stretch {
@@ -87,10 +87,10 @@ pub enum Next {
     Damaged,
 }
 
-/// Reads one frame, and returns its size too.
+/// Reads one frame, and also returns its size.
 ///
 /// # Errors
-/// Those of `source`.
+/// If reading from `source` fails.
 pub fn read_frame(source: &mut dyn Read) -> io::Result<(Next, u64)> {
     let mut head = Vec::new();
     source.take(HEAD_BYTES as u64).read_to_end(&mut head)?;

@@ -1,8 +1,8 @@
 //! Which values become placeholders.
 //!
-//! All bytes do, wherever they are. Texts do if [`of_field`] lists their field; a test fails for
-//! each new field with text until it was reviewed. A placeholder has the length of its value,
-//! because sizes decide about batches and limits. Equal values have equal placeholders.
+//! All byte values do, wherever they are. Strings do if [`of_field`] lists their field; a test
+//! fails for each new string field until it has been reviewed. A placeholder has the length of its
+//! value, because sizes affect batches and limits. Equal values have equal placeholders.
 
 use std::borrow::Cow;
 use std::hash::Hasher;
@@ -25,13 +25,13 @@ const HASHED_BYTES_MAX: usize = 64 << 10;
 pub enum Hidden {
     Nothing,
     Texts,
-    /// The texts in the second part of each pair.
+    /// The strings in the second element of each pair.
     Values,
-    /// As `Values`, except for the text `true`, which switches features on.
+    /// Like `Values`, except for the string `true`, which enables features.
     Labels,
     /// One value of `Labels`.
     Label,
-    /// A text that is refused for some characters.
+    /// A string that is rejected if it contains certain characters.
     Uri,
     /// Only the logins in URLs.
     Logins,
@@ -43,14 +43,15 @@ pub enum Hidden {
     Status,
     /// Digests of the log. With them, a guess about the bytes of a record could be verified.
     Digests,
-    /// Texts. Checksums leave the value out, because the node derives it from hidden values.
+    /// Strings that the node derives from hidden values. Checksums leave them out.
     Derived,
 }
 
 /// What is hidden in a field. `owner` is the name of its struct or variant.
 #[inline]
 pub fn of_field(owner: &str, field: &str) -> Hidden {
-    // Patterns of bytes become a tree of comparisons, and those of texts a row of calls.
+    // Match on bytes: they compile to a decision tree, while string patterns compile to a chain of
+    // comparisons.
     match (field.as_bytes(), owner.as_bytes()) {
         // The arguments of a job's run are a part of its task's id.
         (b"arguments", b"Run") => Hidden::Logins,
@@ -77,7 +78,7 @@ pub fn of_field(owner: &str, field: &str) -> Hidden {
     }
 }
 
-/// Whether the texts in the only, unnamed field of a variant are hidden.
+/// Whether the strings in the single unnamed field of a variant are hidden.
 #[inline]
 pub fn is_variant_hidden(owner: &str, variant: &str) -> bool {
     // These have the URL of a callback.
@@ -179,7 +180,7 @@ impl Key {
     fn hash(self, length: usize, value: &[u8]) -> u64 {
         #[expect(
             deprecated,
-            reason = "its successor has neither a key nor a stable output"
+            reason = "its replacement has neither a key nor a stable output"
         )]
         let mut hasher = std::hash::SipHasher::new_with_keys(self.0[0], self.0[1]);
         hasher.write_u64(length as u64);
@@ -192,7 +193,8 @@ impl Key {
     pub(crate) fn token(self, value: &[u8]) -> [u8; TOKEN_BYTES] {
         const SIGNS: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
         if let [sign @ b'!'..=b'~'] = value {
-            // One character has no others to depend on. A mere shift would show its distances.
+            // A single character has no others to depend on, and a plain shift would reveal the
+            // distances between values. So shuffle.
             let order = SplitMix64::new(self.hash(1, &[])).shuffled(94);
             return [b'!' + order[usize::from(sign - b'!')] as u8; TOKEN_BYTES];
         }
@@ -221,7 +223,7 @@ impl Key {
         token
     }
 
-    /// Zero and one have special meanings in the log.
+    /// Hides a digest. Zero and one are kept, because they have special meanings in the log.
     pub(crate) fn digest(self, digest: u64) -> u64 {
         match digest {
             0 | 1 => digest,

@@ -31,7 +31,7 @@ pub trait Recorded: Machine<Input: Serialize> + Clone + Send + 'static {
     /// Packs what the checksum of an effect covers.
     fn pack_effect(effect: &Self::Effect, to: &mut Packer) -> Packed;
 
-    /// The line that the page shows for an effect.
+    /// The line that a replay displays for an effect.
     fn line(effect: &Self::Effect) -> Option<&dyn ToString>;
 
     /// Whether the node leads, or an agent is registered.
@@ -41,8 +41,8 @@ pub trait Recorded: Machine<Input: Serialize> + Clone + Send + 'static {
     fn gauges(&self) -> Vec<(&'static str, usize)>;
 }
 
-/// Other ends of tasks are too frequent for the page.
-fn is_trouble(state: TaskState) -> bool {
+/// Whether a task's state is worth a line in the recording. Other terminal states are too frequent.
+fn is_failure(state: TaskState) -> bool {
     use TaskState::{Finished, Killed, Unreachable};
     state == Unreachable || state.is_terminal() && !matches!(state, Finished | Killed)
 }
@@ -57,7 +57,8 @@ impl Recorded for MasterNode {
     #[inline]
     fn pack_effect(effect: &master::Effect, to: &mut Packer) -> Packed {
         match effect {
-            // This would encode the whole registry on the node's thread.
+            // Pack only the position. Packing the effect would encode the whole registry on the
+            // node's thread.
             master::Effect::EncodeSnapshot { through, .. } => to.pack(through),
             effect => to.pack(effect),
         }
@@ -70,7 +71,7 @@ impl Recorded for MasterNode {
         match effect {
             master::Effect::Halt(fatal) => Some(fatal),
             master::Effect::Notice(notice) => match notice {
-                Cluster(TaskState { to, .. }) if !is_trouble(*to) => None,
+                Cluster(TaskState { to, .. }) if !is_failure(*to) => None,
                 Cluster(TaskSaid { .. } | Offered { .. } | Rescinded { .. }) => None,
                 Cluster(Probe(_) | Ignored { .. }) | Stored { .. } => None,
                 notice => Some(notice),
@@ -141,7 +142,8 @@ where
     }
 
     fn pack_effect(effect: &Self::Effect, to: &mut Packer) -> Packed {
-        // A scheduler composes commands and payloads. From placeholders it composes other ones.
+        // A scheduler builds commands and payloads from hidden values, so a replay builds different
+        // ones. Leave them out of the checksum.
         to.omit_hidden();
         to.pack(effect)
     }
@@ -174,7 +176,7 @@ pub fn read_through_tape(master: &mut MasterNode) {
 
 struct Taped;
 
-/// The name of its field hides it.
+/// A wrapper whose field name makes the recorder hide the digest.
 #[derive(Serialize, Deserialize)]
 struct Digest {
     digest: u64,

@@ -73,7 +73,7 @@ impl Packer {
         value.serialize(self)
     }
 
-    /// The checksum of what `pack` appends. Nothing of it stays.
+    /// The checksum of what `pack` appends. The appended bytes are then discarded.
     #[inline]
     pub fn checksum(&mut self, pack: impl FnOnce(&mut Packer) -> Packed) -> u32 {
         let start = self.bytes.len();

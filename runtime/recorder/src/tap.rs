@@ -63,10 +63,10 @@ impl<P> Tapped<P> {
 #[derive(Debug)]
 struct Tap {
     writer: Writer,
-    /// `None` during a gap.
+    /// The packer of the open segment. `None` during a gap.
     packer: Option<Packer>,
     now: Now,
-    /// `Some` during a recorded step.
+    /// How the current step has ended so far. `Some` only during a recorded step.
     ending: Option<Ending>,
     checksums: Vec<u8>,
     stretch: Stretch,
@@ -112,7 +112,7 @@ impl Tap {
         let has_changed = self.is_active.replace(is_active) != Some(is_active);
         if has_changed {
             self.add_gauge(M::ACTIVE, is_active.into());
-            // The counts of a new leader replace those of the former one, even if they are zero.
+            // A new leader's counts replace the previous leader's, even if they are zero.
             self.gauges.clear();
         }
         if has_changed || self.second_ends <= self.now.mono {
@@ -147,7 +147,7 @@ impl Tap {
     /// the writer has packed it.
     fn begin_segment<M: Recorded>(&mut self, machine: &M) {
         let things = machine.gauges().iter().map(|(_, count)| *count).sum();
-        if !self.writer.has_room_for(things) {
+        if !self.writer.may_fit(things) {
             self.packer = None;
             return;
         }

@@ -18,7 +18,7 @@ enum Tape {
 
 thread_local!(static TAPE: RefCell<Tape> = const { RefCell::new(Tape::Off) });
 
-/// The payload of the unwinding that ends a replayed step which has left the recorded way.
+/// The panic payload that aborts a replayed step when it diverges from the recording.
 #[derive(Clone, Copy, Debug)]
 pub struct Departure(pub &'static str);
 
@@ -56,14 +56,14 @@ pub fn through<T: Serialize + DeserializeOwned>(compute: impl FnOnce() -> T) -> 
     let result = compute();
     TAPE.with_borrow_mut(|tape| {
         if let Tape::Recording(packer) = tape {
-            // The replay then names this step as different.
+            // Ignore a failure: the replay then reports this step as different.
             let _ = packer.pack(&result);
         }
     });
     result
 }
 
-/// Records the checksum of a decision that is no effect. A replay must make the same one.
+/// Records the checksum of a decision that is not an effect. A replay must make the same decision.
 pub(crate) fn check<T: Serialize>(decision: impl FnOnce() -> T, difference: &'static str) {
     let checksum = |packer: &mut Packer| packer.checksum(|to| to.pack(&decision()));
     let own = TAPE.with_borrow_mut(|tape| match tape {

@@ -59,7 +59,7 @@ impl Unpacker {
         self.at == self.bytes.len()
     }
 
-    /// The next bytes, which follow their number.
+    /// Reads a length-prefixed run of bytes.
     pub fn counted(&mut self) -> Read<&[u8]> {
         let count = self.count()?;
         self.take(count)

@@ -18,8 +18,8 @@ const WRITE_EVERY: Duration = Duration::from_millis(200);
 /// At the end of the process, how long to wait for the disk.
 const LAST_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Each task or agent takes at least this much of a packed state.
-const THING_BYTES: u64 = 256;
+/// The minimum size of one task or agent in a packed state.
+const OBJECT_BYTES: u64 = 256;
 
 /// After a gap, the next state is copied only after this many times the work for the last one.
 const RETRY_FACTOR: u32 = 50;
@@ -160,8 +160,8 @@ impl Writer {
     }
 
     /// Whether a state with this many tasks and agents may fit. If not, a gap begins.
-    pub fn has_room_for(&self, things: usize) -> bool {
-        let fits = things as u64 * THING_BYTES <= directory::state_bytes_max(self.size);
+    pub fn may_fit(&self, things: usize) -> bool {
+        let fits = things as u64 * OBJECT_BYTES <= directory::state_bytes_max(self.size);
         if !fits {
             let mut queue = self.shared.queue.lock();
             queue.needs_state = false;

@@ -20,7 +20,8 @@ pub fn answer(
     if !matches!(query.class, wire::INTERNET | wire::ANY) || TRANSFERS.contains(&query.kind) {
         return Code::Refused;
     }
-    // Clients would cache the answer that a name does not exist.
+    // Fail until the zone is loaded, because clients would cache an answer that the name does not
+    // exist.
     if !zone.is_loaded() {
         return Code::ServerFailure;
     }
@@ -28,7 +29,7 @@ pub fn answer(
     let domain = &zone.settings.domain;
     let server = format!("ns1.{domain}");
     let start = Data::Start(&server, zone.serial);
-    // Of all addresses of this host, the client certainly reaches the one that it has used.
+    // Return the address that received the query: the client can certainly reach it.
     let own = Records {
         addresses: vec![local],
         services: Vec::new(),
@@ -43,8 +44,13 @@ pub fn answer(
         (wire::SOA, Data::Start(&server, zone.serial)),
         (wire::NS, Data::NameServer(&server)),
     ];
-    let apex = apex.into_iter().filter(|_| query.name == *domain);
+    let apex = if query.name == *domain {
+        Vec::from(apex)
+    } else {
+        Vec::new()
+    };
     let asked = apex
+        .into_iter()
         .chain(all(records, turn))
         .filter(|(kind, _)| is_asked(*kind));
     let mut asked = asked.peekable();

@@ -13,7 +13,7 @@ use tokio::net::UdpSocket;
 
 pub struct Datagrams(UdpSocket);
 
-/// Both ends of a query.
+/// The client's and this host's address of a query.
 pub struct ReturnPath {
     client: sockaddr_storage,
     client_bytes: socklen_t,
@@ -44,7 +44,7 @@ impl ReturnPath {
     /// Lets the routes choose the reply's interface: it may differ from that of the query.
     fn forget_interface(&mut self) {
         match (self.local.header.cmsg_level, self.local_address()) {
-            // Such an address is only valid on its own interface.
+            // A link-local address is only valid on its own interface.
             (_, IpAddr::V6(address)) if address.is_unicast_link_local() => {}
             (libc::IPPROTO_IPV6, _) => self.local.data[16..].fill(0),
             _ => self.local.data[..4].fill(0),

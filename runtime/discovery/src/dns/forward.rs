@@ -1,7 +1,7 @@
-//! Passes queries for other domains to the configured resolvers.
+//! Forwards queries for other domains to the configured resolvers.
 //!
-//! They are asked in the operator's order, because the first may have names that the others lack.
-//! One that has stopped answering is asked last, until it answers again.
+//! Resolvers are tried in the operator's order, because the first may have names that the others
+//! lack. An unresponsive resolver is tried last, until it responds again.
 
 use super::wire::{Query, Transport, is_failure};
 use parking_lot::Mutex;
@@ -15,10 +15,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::{sleep, timeout};
 
-/// The time for one resolver. Clients usually wait five seconds in all.
+/// The timeout for one resolver. Clients usually wait five seconds in total.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// A resolver that answers no query at all for this long is probed. It is silent if the probe takes
-/// as long.
+/// A resolver that answers no query for this long is probed. It counts as unresponsive if the probe
+/// takes as long.
 const SILENCE: Duration = Duration::from_millis(500);
 /// A query for the root's name servers, without recursion. A resolver answers or refuses it without
 /// waiting for another server.
@@ -31,14 +31,13 @@ pub struct Resolver {
 
 #[derive(Default)]
 struct Health {
-    /// How many answers it has sent.
+    /// How many answers the resolver has sent.
     answers: u64,
     is_probed: bool,
     is_silent: bool,
 }
 
-/// Returns the first answer that is no failure, or else the last failure. `message` is the encoded
-/// `query`.
+/// Returns the first successful answer, or else the last failure. `message` is the encoded `query`.
 pub async fn forward(
     resolvers: &[Arc<Resolver>],
     query: &Query,
@@ -50,8 +49,8 @@ pub async fn forward(
         .partition(|resolver| resolver.health.lock().is_silent);
     let mut failure = None;
     for resolver in alive.into_iter().chain(silent) {
-        // Only this name may be slow, or one datagram may be lost. Skipping the resolver for that
-        // would hide the names that the others lack.
+        // Probe before skipping the resolver: only this name may be slow, or one datagram may be
+        // lost. Skipping it would hide the names that the others lack.
         let suspect = |health: &mut Health| {
             if !std::mem::replace(&mut health.is_probed, true) {
                 tokio::spawn(Arc::clone(resolver).probe(health.answers));

@@ -29,10 +29,10 @@ pub struct Flags {
     /// The port for UDP and TCP.
     #[arg(long, default_value_t = 53)]
     port: u16,
-    /// The last part of all names.
+    /// The domain under which all names are served.
     #[arg(long, default_value = "mesos", value_parser = domain)]
     domain: String,
-    /// How long clients may keep an answer.
+    /// How long clients may cache an answer.
     #[arg(long, value_name = "SECONDS", default_value_t = 5)]
     #[arg(value_parser = clap::value_parser!(u32).range(..=86_400))]
     ttl: u32,

@@ -15,7 +15,8 @@ use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
-/// Each of these uses a file descriptor, of which a process often has only 1,024.
+/// The maximum number of concurrent forwarded queries. Each uses a file descriptor, and a process
+/// often has only 1,024.
 const FORWARDS_MAX: usize = 256;
 const CONNECTIONS_MAX: usize = 256;
 /// A connection is closed if one query and its answer take longer.
@@ -95,7 +96,7 @@ async fn serve_udp(server: &Arc<Server>, socket: Arc<Datagrams>) {
     let mut forwards = JoinSet::new();
     let mut buffer = vec![0; 4096];
     loop {
-        // An error concerns one datagram, and its client asks again.
+        // An error affects only one datagram, and its client will retry.
         let Ok((length, path)) = socket.receive(&mut buffer).await else {
             continue;
         };

@@ -48,9 +48,10 @@ pub enum Transport {
 pub struct Query {
     id: u16,
     flags: u16,
-    /// As it was sent. Some resolvers vary the case of letters and expect it back.
+    /// The question exactly as it was sent. Some resolvers vary the case of letters and expect it
+    /// back.
     question: Vec<u8>,
-    /// In lower case, without a final dot.
+    /// The queried name, in lower case and without a final dot.
     pub name: String,
     pub kind: u16,
     pub class: u16,
@@ -65,7 +66,8 @@ fn word(bytes: &mut &[u8]) -> Option<u16> {
     Some(u16::from_be_bytes([word[0], word[1]]))
 }
 
-/// A query has nothing before its question to point to, so compressed names are invalid.
+/// Parses the name of a question. Compressed names are invalid, because a query has no earlier name
+/// to point to.
 fn name(bytes: &mut &[u8]) -> Option<String> {
     let mut name = String::new();
     loop {
@@ -203,7 +205,8 @@ impl<'a> Response<'a> {
         self.bytes.push(0);
     }
 
-    /// Adds a record of `owner`, or of the question's name. Returns false if there is no room.
+    /// Adds a record of `owner`, or of the question's name. Returns false if the record does not
+    /// fit.
     pub fn add(&mut self, section: Section, owner: Option<&str>, data: &Data<'_>) -> bool {
         let start = self.bytes.len();
         match owner {

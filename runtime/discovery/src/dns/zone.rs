@@ -9,7 +9,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// In lower case, without a final dot, like all names here.
+    /// The domain. Like all names here, it is in lower case and has no final dot.
     pub domain: String,
     pub ttl: u32,
 }
@@ -137,7 +137,7 @@ impl Zone {
 
     fn add_app(&mut self, app: &App, snapshot: &Snapshot) {
         let framework = names::dotted(&app.framework);
-        // An application in a group has two names: `web-shop` and `web.shop`.
+        // An app in a group has two names: `web-shop` and `web.shop`.
         let mut aliases = vec![names::label(&app.name), names::dotted(&app.name)];
         aliases.dedup();
         for task in &app.tasks {
@@ -187,7 +187,8 @@ impl Zone {
     }
 }
 
-/// A framework must not add its address to the names of masters and agents.
+/// Whether the name belongs to masters or agents. A framework must not add its address to such a
+/// name.
 fn is_reserved(name: &str) -> bool {
     let stem = name.trim_end_matches(|letter: char| letter.is_ascii_digit());
     matches!(name, "leader" | "slave" | "ns1") || stem == "master"

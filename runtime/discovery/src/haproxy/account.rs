@@ -7,7 +7,8 @@ use serde::Serialize;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-/// Names are used, because the file may be loaded on another host, where the ids differ.
+/// A user and a group. They are given by name, because the file may be loaded on another host,
+/// where the IDs differ.
 #[derive(Clone, Debug, Serialize)]
 pub struct Account {
     user: String,
@@ -35,15 +36,15 @@ impl Account {
         }
     }
 
-    /// The user without `--user`. Only an HAProxy that root has started can change its user.
-    /// `is_child` tells whether this process starts HAProxy.
+    /// The default for `--user`. HAProxy can change its user only if root started it. `is_child`
+    /// tells whether this process starts HAProxy.
     pub fn by_default(is_child: bool) -> Option<Account> {
         let named = |name: &str| Account::named(name).ok();
         geteuid().is_root().then(|| choose(is_child, named))?
     }
 
-    /// Root cannot become another user without the capabilities for that, or if its user namespace
-    /// lacks the ids. HAProxy would end then.
+    /// Whether this process can switch to the account. Even root cannot if it lacks the
+    /// capabilities, or if its user namespace lacks the IDs. HAProxy would then exit.
     fn can_be_assumed(&self) -> bool {
         let (user, group) = self.ids;
         // The ids are changed first, so it does not matter whether the program exists.

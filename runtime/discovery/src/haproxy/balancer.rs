@@ -6,7 +6,7 @@ use super::meter::Meter;
 use super::model::{Model, Settings};
 use super::process::Process;
 use super::template::Template;
-use super::waiting::Rooms;
+use super::waiting::WaitingRooms;
 use crate::catalog::Snapshot;
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -18,7 +18,7 @@ use tokio::process::Command;
 /// How HAProxy is made to use a new file.
 pub enum Reload {
     Own(Box<Process>),
-    /// A line for the shell.
+    /// A shell command.
     Command(String),
     Never,
 }
@@ -34,10 +34,10 @@ pub struct Balancer {
     /// Each warning is logged once, for as long as it applies.
     warnings: BTreeSet<String>,
     lacks_port: bool,
-    /// Absent if the source has no secrets.
+    /// The certificates for HTTPS. `None` if the source has no secrets.
     pub certificates: Option<Certificates>,
-    /// Absent if no traffic is reported.
-    pub scaling: Option<(Meter, Rooms)>,
+    /// What autoscaling needs. `None` if no traffic is reported.
+    pub scaling: Option<(Meter, WaitingRooms)>,
 }
 
 impl Balancer {
@@ -74,8 +74,9 @@ impl Balancer {
         let text = std::fs::read_to_string(&self.path).ok();
         let is_loaded = text.is_some() && process.load().await.is_ok();
         let is_running = is_loaded || process.is_running().await;
-        // A reload fails if a certificate is invalid, for example. HAProxy then goes on, and keeps
-        // its ports. No rendered text has the added line, so `apply` tries again.
+        // After a failed reload, for example because of an invalid certificate, HAProxy keeps
+        // running and keeps its ports. No rendered configuration has the added line, so `apply`
+        // retries.
         let mark = if is_loaded { "" } else { "\n# not loaded" };
         self.loaded = if is_running {
             text.map(|text| text + mark)
@@ -85,7 +86,8 @@ impl Balancer {
         self.loaded.is_some()
     }
 
-    /// After an error, HAProxy goes on with its last configuration.
+    /// Renders the snapshot and reloads HAProxy. After an error, HAProxy keeps its last
+    /// configuration.
     pub(crate) async fn apply(&mut self, snapshot: &Snapshot) -> Result<(), String> {
         let start = Instant::now();
         let model = self.complete(snapshot).await?;

@@ -23,7 +23,8 @@ use tokio::task::JoinSet;
 
 /// The file with [`Certificates::served`], for the next process.
 const SERVED: &str = "served.json";
-/// How often all is checked again, because certificates begin and end, and disks recover.
+/// How often everything is checked again, because certificates become valid or expire, and disks
+/// recover.
 const RECHECK: Duration = Duration::from_secs(60);
 
 /// The last good certificate of a host name.
@@ -40,7 +41,7 @@ pub struct Certificates {
     directory: PathBuf,
     wanted: watch::Sender<BTreeSet<String>>,
     secrets: watch::Receiver<Secrets>,
-    /// By host name.
+    /// The served certificates, by host name.
     served: BTreeMap<String, Served>,
     /// Whether HAProxy accepts a file, by its name.
     checked: BTreeMap<String, Result<(), String>>,
@@ -102,11 +103,10 @@ impl Certificates {
         for claim in owners(&model.claims, &self.served, &mut model.warnings) {
             let (Claim { app, host, .. }, secret) = (claim, claim.secret.clone());
             let last = self.served.get(host).map(|last| last.file.clone());
-            // Another application must not inherit the key with the host name.
+            // An app that takes over the host name must not inherit another app's key.
             let is_own = |last: &Served| last.app == *app || last.secret == secret;
-            let last = last
-                .filter(|_| self.served.get(host).is_some_and(is_own))
-                .filter(|file| self.directory.join(file).is_file());
+            let may_keep = self.served.get(host).is_some_and(is_own);
+            let last = last.filter(|file| may_keep && self.directory.join(file).is_file());
             let file = self.newest(claim, &secrets).await.unwrap_or_else(|why| {
                 let effect = match last {
                     Some(_) => "keeps its last good certificate",
@@ -127,7 +127,7 @@ impl Certificates {
         Ok(())
     }
 
-    /// The file with the secret's present value. `None` if that was not read yet.
+    /// The file with the secret's current value. `None` if the value has not been read yet.
     async fn newest(&mut self, claim: &Claim, all: &Secrets) -> Result<Option<String>, String> {
         let Some(secret) = all.get(&claim.secret) else {
             return Ok(None);
@@ -146,8 +146,8 @@ impl Certificates {
         self.checked[&name].clone().map(|()| Some(name))
     }
 
-    /// Writes a certificate, and lets HAProxy load it alone. In the whole configuration, one that
-    /// it rejects would stop the updates of all applications.
+    /// Writes a certificate, and lets HAProxy validate it in isolation. In the full configuration,
+    /// one rejected certificate would block the updates of all apps.
     async fn check(&self, name: &str, pem: &str) -> Result<(), String> {
         let path = self.directory.join(name).display().to_string();
         if !is_word(&path) {
@@ -196,7 +196,7 @@ impl Certificates {
         Ok(Some(path.display().to_string()))
     }
 
-    /// Only this user can read the file, and it is complete or absent.
+    /// Writes a file atomically, readable only by this user.
     fn write(&self, name: &str, text: &str) -> io::Result<()> {
         (DirBuilder::new().recursive(true))
             .create(self.directory.parent().unwrap_or(&self.directory))?;
@@ -213,7 +213,7 @@ impl Certificates {
         format!("cannot write to {}: {error}", self.directory.display())
     }
 
-    /// Call it when the latest configuration is loaded.
+    /// Deletes unused certificate files. Call this once the latest configuration is loaded.
     pub fn remove_unused(&mut self) {
         self.checked.retain(|name, _| self.used.contains(name));
         for entry in fs::read_dir(&self.directory)
@@ -230,10 +230,10 @@ impl Certificates {
     }
 }
 
-/// For each host name, the claim that decides its certificate. The application that had the host
-/// name keeps it. Failing that, an application with the same secret takes over. Otherwise a host
-/// name that is claimed with different secrets gets no certificate, because choosing one could send
-/// one team's requests to another team.
+/// For each host name, the claim that decides its certificate. The app that had the host name keeps
+/// it. Failing that, an app with the same secret takes over. Otherwise a host name that is claimed
+/// with different secrets gets no certificate, because choosing one could send one team's requests
+/// to another team.
 fn owners<'a>(
     claims: &'a [Claim],
     served: &BTreeMap<String, Served>,
@@ -254,7 +254,7 @@ fn owners<'a>(
         }
         let was_served = |last: &Served| last.app == owner.app || last.secret == owner.secret;
         let why = if owner.app == *app || served.get(host).is_some_and(was_served) {
-            String::from("another application has that host name with another secret")
+            String::from("another app has that host name with another secret")
         } else {
             contested.insert(host.as_str());
             format!(

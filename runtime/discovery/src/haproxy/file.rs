@@ -7,17 +7,17 @@ use std::process::Stdio;
 use std::time::Duration;
 use tokio::process::Command;
 
-/// The time for a check or for a reload.
+/// The timeout for a check or a reload.
 pub const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// `path` with another ending appended.
+/// `path` with a suffix appended.
 pub fn beside(path: &Path, ending: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(ending);
     PathBuf::from(name)
 }
 
-/// A short name for `bytes` that no other bytes can be found for.
+/// A short, collision-resistant name for `bytes`.
 pub fn digest(bytes: &[u8]) -> String {
     let digest = ring::digest::digest(&ring::digest::SHA256, bytes);
     let digits = |byte: &u8| format!("{byte:02x}");
@@ -30,7 +30,7 @@ pub(crate) async fn run(command: &mut Command) -> Result<(), String> {
     let output = command.stdin(Stdio::null()).kill_on_drop(true).output();
     let output = tokio::time::timeout(COMMAND_TIMEOUT, output).await;
     let output = output
-        .map_err(|_| format!("{program} did not end within {COMMAND_TIMEOUT:?}"))?
+        .map_err(|_| format!("{program} did not finish within {COMMAND_TIMEOUT:?}"))?
         .map_err(|error| format!("cannot run {program}: {error}"))?;
     if output.status.success() {
         return Ok(());
@@ -45,8 +45,8 @@ pub(crate) async fn run(command: &mut Command) -> Result<(), String> {
     ))
 }
 
-/// The file at `path` is complete and valid at all times. A rejected configuration stays beside it,
-/// because HAProxy's messages refer to its lines.
+/// Validates `text`, and atomically replaces the file at `path`. A rejected configuration is left
+/// next to it, because HAProxy's messages refer to its lines.
 pub(crate) async fn replace(haproxy: &Path, path: &Path, text: &str) -> Result<(), String> {
     let new = beside(path, ".new");
     let failed = |error: io::Error| format!("cannot write {}: {error}", new.display());

@@ -1,7 +1,7 @@
 //! Reads marathon-lb's labels of one port.
 //!
-//! Any user who can create an application can set them. So every value is checked against a list
-//! of allowed words or characters before it reaches the configuration.
+//! Any user who can create an app can set them. So every value is checked against a list of allowed
+//! words or characters before it reaches the configuration.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,8 @@ const SUFFIXES: [&str; 9] = [
     "TLS_SECRET",
 ];
 const REDIRECT: &str = "REDIRECT_TO_HTTPS";
-/// HAProxy rejects very long lines, and that would stop the updates of all applications.
+/// The maximum length of a value. HAProxy rejects very long lines, which would block the updates of
+/// all apps.
 const VALUE_BYTES_MAX: usize = 253;
 const SECRET_BYTES_MAX: usize = 1024;
 
@@ -44,7 +45,8 @@ pub struct PortLabels<'a> {
     pub redirects: bool,
 }
 
-/// Whether a text is one word for HAProxy, without quotes, comments, variables or an option's dash.
+/// Whether a string is a single word for HAProxy, without quotes, comments, variables or an
+/// option's dash.
 pub fn is_word(text: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_.,:/=@+*~-".contains(&byte);
     (1..=VALUE_BYTES_MAX).contains(&text.len())
@@ -132,7 +134,7 @@ pub fn has_secret(labels: &BTreeMap<String, String>, index: usize) -> bool {
 }
 
 impl<'a> PortLabels<'a> {
-    /// Returns an error that names the first invalid label.
+    /// Reads the labels of one port. The error names the first invalid label.
     pub(crate) fn read(labels: &'a BTreeMap<String, String>, index: usize) -> Result<Self, String> {
         let reader = Reader { labels, index };
         let is_host = |host: &str| !host.contains([':', '/', '=', '@', '+', '*', '~']);

@@ -1,8 +1,9 @@
-//! Reads HAProxy's counters, and reports the traffic of the applications that are scaled by load.
+//! Reads HAProxy's counters, and reports the traffic of autoscaled apps.
 //!
-//! Each reload starts a worker that counts from zero, while former workers still serve. A worker
-//! does not end while a connection to its socket is open. So the meter connects to each one before
-//! it is replaced, and disconnects only after it has read the final counts.
+//! Each reload starts a worker that counts from zero, while previous workers still handle their
+//! connections. A worker does not exit while a connection to its socket is open. So the meter
+//! connects to each worker before it is replaced, and disconnects only after it has read the final
+//! counts.
 
 use super::file::beside;
 use super::labels::is_word;
@@ -20,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 const INTERVAL: Duration = Duration::from_secs(2);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-/// Enough for 100,000 backends.
+/// The maximum size of a response, enough for 100,000 backends.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 /// The path of a socket has at most 107 bytes, and HAProxy appends `.PID.tmp`.
 const PATH_BYTES_MAX: usize = 95;
@@ -32,14 +33,14 @@ pub struct Meter {
 
 struct Shared {
     socket: PathBuf,
-    /// The application of each backend that is measured.
+    /// The app of each measured backend.
     apps: parking_lot::Mutex<BTreeMap<String, String>>,
     workers: Mutex<Workers>,
 }
 
 #[derive(Default)]
 pub(super) struct Workers {
-    /// By process id.
+    /// The workers, by process ID.
     all: BTreeMap<String, Worker>,
     /// The time of the last sample. `None` if a count since then may be missing.
     sampled_at: Option<Instant>,

@@ -29,15 +29,17 @@ use std::sync::Arc;
 use std::time::Duration;
 use template::Template;
 use tokio::time::{sleep, timeout};
-use waiting::Rooms;
+use waiting::WaitingRooms;
 
 /// How long `--once` waits for the source.
 const ONCE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The least time between two reloads. Each leaves a process behind until its connections end.
+/// The minimum time between two reloads. Each reload leaves a process behind until its connections
+/// close.
 const RELOAD_GAP: Duration = Duration::from_millis(100);
 /// How often a failed update is tried again, and HAProxy is checked to be running.
 const RETRY: Duration = Duration::from_secs(1);
-/// How much of the end of `--output` is in the name, which may have 300 bytes in all.
+/// How many trailing bytes of `--output` go into the load balancer's name, which is limited to 300
+/// bytes.
 const NAME_PATH_BYTES_MAX: usize = 180;
 
 /// Flags of `tepui haproxy`.
@@ -51,19 +53,19 @@ pub struct Flags {
     /// --reload_command.
     #[arg(long, value_name = "FILE", required_unless_present_any = ["once", "print_template"])]
     output: Option<PathBuf>,
-    /// A line for the shell that runs after each change, such as 'systemctl reload haproxy'.
+    /// A shell command to run after each change, such as 'systemctl reload haproxy'.
     #[arg(long, value_name = "COMMAND", requires = "output")]
     reload_command: Option<String>,
-    /// Write the configuration once and end. Without --output, print it.
+    /// Write the configuration once and exit. Without --output, print it.
     #[arg(long)]
     once: bool,
-    /// A template in Jinja's language, in place of the default one.
+    /// A Jinja template to use instead of the default one.
     #[arg(long, value_name = "FILE")]
     template: Option<PathBuf>,
-    /// Print the default template and end.
+    /// Print the default template and exit.
     #[arg(long, group = "source")]
     print_template: bool,
-    /// Serve only applications whose label HAPROXY_GROUP has this value. Without it: all.
+    /// Serve only apps whose label HAPROXY_GROUP has this value. By default, all apps are served.
     #[arg(long, value_name = "NAME")]
     group: Option<String>,
     /// The address on which HAProxy listens.
@@ -72,18 +74,18 @@ pub struct Flags {
     /// The port for host names and paths (HAPROXY_0_VHOST, HAPROXY_0_PATH).
     #[arg(long, value_name = "PORT", default_value_t = 80)]
     http_port: u16,
-    /// The port for host names with a certificate (HAPROXY_0_TLS_SECRET). It is opened only for
-    /// those.
+    /// The port for host names with a certificate (HAPROXY_0_TLS_SECRET). It is opened only if
+    /// there are any.
     #[arg(long, value_name = "PORT", default_value_t = 443)]
     https_port: u16,
-    /// For how many seconds a request waits for an application that sleeps.
+    /// How many seconds a request waits for a sleeping app to start.
     #[arg(long, value_name = "SECONDS", default_value_t = 60,
           value_parser = clap::value_parser!(u64).range(1..=600))]
     wake_timeout: u64,
     /// The port on which HAProxy answers /_haproxy_health_check.
     #[arg(long, value_name = "PORT", default_value_t = 9090)]
     health_port: u16,
-    /// The program of HAProxy, version 2.6 or later.
+    /// The HAProxy executable, version 2.6 or later.
     #[arg(long, value_name = "PROGRAM", default_value = "haproxy")]
     haproxy: PathBuf,
     /// The user as which HAProxy serves connections. HAProxy must be started by root for this
@@ -145,7 +147,7 @@ async fn serve(flags: Flags) -> Result<(), String> {
         balancer.certificates = Some(Certificates::new(Arc::clone(scheduler), haproxy, &path));
         balancer.scaling = (!flags.once).then(|| {
             let wake_timeout = Duration::from_secs(flags.wake_timeout);
-            let rooms = Rooms::new(
+            let rooms = WaitingRooms::new(
                 Arc::clone(scheduler),
                 source.snapshots(),
                 &name,
@@ -161,8 +163,8 @@ async fn serve(flags: Flags) -> Result<(), String> {
     follow(source, balancer, &name).await
 }
 
-/// The ports on which a template listens without any application, unless it does so on another
-/// address than `--ip`. HAProxy would share such a port with an application that asks for it.
+/// The ports on which a template listens even without apps, except those on another address than
+/// `--ip`. HAProxy would share such a port with an app that requests it.
 fn template_ports(template: &Template, settings: &Settings) -> BTreeSet<u16> {
     let empty = Model::new(settings, &Snapshot::default(), "", &|_| Ok(()));
     // An error is reported with the first configuration.
@@ -180,7 +182,8 @@ fn print(text: &str) -> Result<(), String> {
     written.map_err(|error| format!("cannot print: {error}"))
 }
 
-/// Distributions install HAProxy in a directory that is only in root's `PATH`.
+/// Searches `PATH` and `/usr/sbin` for the program. Distributions install HAProxy in a directory
+/// that is only in root's `PATH`.
 fn find(program: PathBuf) -> PathBuf {
     if program.components().count() != 1 {
         return program;
@@ -193,7 +196,7 @@ fn find(program: PathBuf) -> PathBuf {
 }
 
 /// The name under which this load balancer registers. It is the same after a restart, so that kills
-/// do not wait for the former process.
+/// do not wait for the previous process.
 fn name(ip: IpAddr, health_port: u16, output: &Path) -> String {
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let address = SocketAddr::new(ip, health_port);
@@ -210,11 +213,11 @@ fn name(ip: IpAddr, health_port: u16, output: &Path) -> String {
 async fn follow(mut source: Source, mut balancer: Balancer, name: &str) -> Result<(), String> {
     // Register first: kills must also wait while the first configuration is loaded.
     source.confirm(name, &Catalog::default());
-    // The file of an earlier run is served even if the source is away.
+    // Serve the file of an earlier run even if the source is unavailable.
     let is_serving = balancer.keep_running().await;
     let mut snapshot = source.next().await?;
     let mut result = balancer.apply(&snapshot).await;
-    // Without anything to serve, a mistake in the flags should end the command.
+    // With nothing to serve, exit on an error: it is probably a mistake in the flags.
     if !is_serving {
         result.clone()?;
     }

@@ -1,4 +1,5 @@
-//! What a template receives. No text in it can end a line or a word of the configuration.
+//! The data that a template receives. No string in it can break out of a line or a word of the
+//! configuration.
 
 use super::account::Account;
 use super::labels::{self, PortLabels};
@@ -26,19 +27,19 @@ pub struct Settings {
 
 #[derive(Debug, Serialize)]
 pub struct Model {
-    /// Absent if HAProxy keeps the user that starts it.
+    /// The user that HAProxy switches to. `None` if it keeps the user that starts it.
     account: Option<Account>,
     http_address: String,
     health_address: String,
     pub services: Vec<Service>,
-    /// The most specific first, because HAProxy uses the first that matches.
+    /// The routes, most specific first, because HAProxy uses the first match.
     routes: Vec<Route>,
-    /// Absent unless a certificate is served.
+    /// The HTTPS frontend. `None` unless a certificate is served.
     pub https: Option<Https>,
     https_port: u16,
-    /// Absent unless an application is scaled by load.
+    /// The stats socket. `None` unless an app is autoscaled.
     pub counters: Option<Counters>,
-    /// The routes that ask for TLS, those of older applications first.
+    /// The routes that request TLS, those of older apps first.
     #[serde(skip)]
     pub claims: Vec<Claim>,
     /// What was left out, and why.
@@ -58,7 +59,7 @@ pub struct Https {
 #[derive(Debug, Serialize)]
 pub struct Counters {
     pub path: String,
-    /// Its owner, unless that is root.
+    /// The socket's owner, unless that is root.
     pub uid: Option<u32>,
 }
 
@@ -69,7 +70,7 @@ pub struct Waiting {
     pub seconds: u64,
 }
 
-/// An application's request to serve a host name with the certificate in a secret.
+/// An app's request to serve a host name with the certificate in a secret.
 #[derive(Debug)]
 pub struct Claim {
     pub app: String,
@@ -78,28 +79,28 @@ pub struct Claim {
     route: Route,
 }
 
-/// One port of an application.
+/// One port of an app.
 #[derive(Debug, Serialize)]
 pub struct Service {
-    /// Unique.
+    /// The service's unique name in the configuration.
     pub name: String,
     app: String,
-    /// The application's id as it is.
+    /// The app's unmodified ID.
     #[serde(skip)]
     pub id: String,
     pub index: usize,
-    /// For an application that is scaled by load, the fewest instances.
+    /// The minimum number of instances, if the app is autoscaled.
     #[serde(skip)]
     pub instances_min: Option<u64>,
     pub waiting: Option<Waiting>,
     tls: bool,
-    /// Absent if the service is only reached through routes.
+    /// The service port. `None` if the service is only reached through routes.
     port: Option<u16>,
     address: Option<String>,
     pub mode: &'static str,
     balance: &'static str,
     sticky: bool,
-    /// Those of the application's labels that are plain words.
+    /// The app's labels that are plain words.
     labels: BTreeMap<String, String>,
     servers: Vec<Server>,
 }
@@ -133,9 +134,9 @@ struct Builder<'a> {
 }
 
 impl Model {
-    /// A problem of one application leaves out only that application. `can_listen` tells why an
-    /// address cannot be used. If two applications claim a port or a route, it stays with the one
-    /// that comes first in the `previous` configuration.
+    /// Builds the model. A problem with one app excludes only that app. `can_listen` tells why an
+    /// address cannot be used. If two apps claim a port or a route, it stays with the app that
+    /// comes first in the `previous` configuration.
     pub(crate) fn new(
         settings: &Settings,
         snapshot: &Snapshot,
@@ -187,7 +188,7 @@ impl Model {
         builder.finish()
     }
 
-    /// For a configuration that has no certificates.
+    /// Drops all HTTPS claims with a warning, for a configuration that has no certificates.
     pub fn leave_out_https(&mut self) {
         let text = |claim: &Claim| format!("{:?}: HTTPS needs --marathon and --output", claim.app);
         self.warnings.extend(self.claims.iter().map(text));
@@ -202,7 +203,8 @@ impl Model {
                 (seen.insert((&claim.host, &claim.route.path))).then(|| claim.route.clone()),
             );
         }
-        // Refusing such a path would let any application take it from the one with the certificate.
+        // Only warn. Refusing such a path would let any app take it from the app with the
+        // certificate.
         let hosts = BTreeSet::from_iter(seen.iter().map(|(host, _)| *host));
         for Route { host, path, .. } in &self.routes {
             if let (Some(host), Some(text)) = (host, path)
@@ -210,8 +212,8 @@ impl Model {
                 && !seen.contains(&(host, path))
             {
                 self.warnings.insert(format!(
-                    "https://{host}{text} does not reach its application: give that the \
-                     TLS_SECRET of {host}"
+                    "https://{host}{text} does not reach its app: give that app the TLS_SECRET \
+                     of {host}"
                 ));
             }
         }
@@ -234,14 +236,15 @@ impl Settings {
     }
 }
 
-/// The ports that no application gets, with what they are used for.
+/// The ports that no app may use, with what they are used for.
 fn reserved_ports(settings: &Settings, snapshot: &Snapshot) -> BTreeMap<u16, String> {
     let mut ports = BTreeMap::new();
     for port in &settings.template_ports {
         ports.insert(*port, String::from("--template"));
     }
-    // The label is enough. While its secret is missing or another label is invalid, an application
-    // on this port would receive the connections for that certificate's host names.
+    // Reserve the HTTPS port as soon as the label is set. Otherwise, while the secret is missing or
+    // another label is invalid, an app on this port would receive the connections for that
+    // certificate's host names.
     let names_certificate = |app: &App| {
         (0..app.ports.len())
             .any(|index| settings.covers(app, index) && labels::has_secret(&app.labels, index))
@@ -386,7 +389,7 @@ impl Builder<'_> {
             }));
             if !self.routes.insert((host.clone(), path.clone())) {
                 let route: String = host.iter().chain(path).map(String::as_str).collect();
-                self.warn(app, &format!("{route} is served by another application"));
+                self.warn(app, &format!("{route} is served by another app"));
                 continue;
             }
             self.model.routes.push(route);
@@ -429,7 +432,7 @@ fn sort(routes: &mut [Route]) {
     });
 }
 
-/// Where the healthy instances of an application have the port with this index.
+/// The addresses of an app's healthy instances, for the port with this index.
 pub fn addresses(snapshot: &Snapshot, app: &App, index: usize) -> Vec<SocketAddr> {
     let address = |task: &Task| {
         let port = task

@@ -20,7 +20,8 @@ pub struct Process {
     program: PathBuf,
     config: PathBuf,
     socket: PathBuf,
-    /// Absent if the master was started by an earlier `tepui haproxy` that was killed.
+    /// HAProxy's master process. `None` if an earlier `tepui haproxy`, which was killed, started
+    /// it.
     child: Option<Child>,
     pid: Option<Pid>,
 }
@@ -138,7 +139,7 @@ impl Process {
             }
         }
         Err(String::from(
-            "HAProxy has ended or does not answer: see its messages above",
+            "HAProxy has exited or does not answer: see its messages above",
         ))
     }
 }

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 const PATH: &str = "/security/secrets/certificates";
 const POLL: Duration = Duration::from_secs(1);
-/// The most that a master answers at once.
+/// The maximum number of secrets in one request to a master.
 const NAMES_MAX: usize = 100;
 
 /// A master's answer about one secret. It has either a certificate or a problem.
@@ -25,14 +25,14 @@ pub struct Secret {
 pub struct Certificate {
     /// The chain and the key.
     pub pem: String,
-    /// In lower case.
+    /// The certificate's host names, in lower case.
     pub names: Vec<String>,
     /// Seconds since 1970.
     pub from: i64,
     pub until: i64,
 }
 
-/// By their names. A name is absent until the first attempt to read it has ended.
+/// The secrets by name. A name is absent until the first attempt to read it has finished.
 pub type Secrets = BTreeMap<String, Secret>;
 
 pub async fn follow(
@@ -94,6 +94,6 @@ async fn read(
         // The parser's error could quote a key.
         200 => serde_json::from_slice(&answer.body).map_err(|_| format!("{master} sent no JSON")),
         404 => Err(format!("{master} has no certificates: upgrade the masters")),
-        status => Err(format!("{master} answers {status}: {}", answer.excerpt())),
+        status => Err(format!("{master} returned {status}: {}", answer.excerpt())),
     }
 }

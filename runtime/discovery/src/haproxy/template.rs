@@ -6,7 +6,8 @@ use minijinja::value::Serde;
 use minijinja::{Environment, UndefinedBehavior};
 
 pub const DEFAULT: &str = include_str!("default.cfg.j2");
-/// Stops a template that loops without end. A million instances need a tenth of it.
+/// The execution budget, which stops a template that loops forever. A million instances need a
+/// tenth of it.
 const FUEL: u64 = 200_000_000;
 
 pub struct Template(Environment<'static>);

@@ -1,8 +1,8 @@
-//! Holds the connections for an application that sleeps, wakes it, and passes them to it.
+//! Holds connections to a sleeping app, wakes the app, and passes the connections on.
 //!
-//! Each service that can sleep has a socket here as its backup server, also while it runs. So a
-//! request needs no reload: not to wait, not to reach the new instance, and not if it meets the
-//! last instance as that ends.
+//! Each service that can sleep has a socket here as its backup server, even while it is running. So
+//! a request never depends on a reload: not to wait, not to reach the new instance, and not if it
+//! arrives while the last instance stops.
 
 use super::file::digest;
 use super::model::{self, Model, Service, Waiting};
@@ -22,16 +22,16 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-/// The most connections that wait or are passed on, for one service and for all.
+/// The maximum number of connections that are held or proxied, per service and in total.
 const EACH_MAX: usize = 1_000;
 const ALL_MAX: usize = 4_000;
 /// A report may be lost, for example in an election, so it is repeated.
 const WAKE_AGAIN: Duration = Duration::from_millis(250);
-/// How often an instance is tried that runs, but does not listen yet.
+/// The retry interval for an instance that is running but not listening yet.
 const CONNECT_AGAIN: Duration = Duration::from_millis(20);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub struct Rooms {
+pub struct WaitingRooms {
     shared: Arc<Shared>,
     /// The balancer's name.
     name: String,
@@ -55,27 +55,28 @@ struct Room {
     woken_at: Mutex<Option<Instant>>,
 }
 
-impl Rooms {
+impl WaitingRooms {
     pub fn new(
         scheduler: Arc<Scheduler>,
         snapshots: Snapshots,
         name: &str,
         wake_timeout: Duration,
-    ) -> Rooms {
+    ) -> WaitingRooms {
         let shared = Shared {
             scheduler,
             snapshots,
             wake_timeout,
             places: Semaphore::new(ALL_MAX),
         };
-        Rooms {
+        WaitingRooms {
             shared: Arc::new(shared),
             name: name.to_owned(),
             open: BTreeMap::new(),
         }
     }
 
-    /// It is the same after a restart, so that the running HAProxy finds the new process.
+    /// The name of a service's socket. It is the same after a restart, so that the running HAProxy
+    /// finds the new process.
     fn socket_name(&self, service: &Service) -> String {
         let parts = format!(
             "{:?}",
@@ -103,7 +104,8 @@ impl Rooms {
         has_all
     }
 
-    /// Call it when `model` is loaded. Connections that were accepted go on.
+    /// Closes the sockets that `model` does not use. Call this once it is loaded. Accepted
+    /// connections stay open.
     pub fn close_unused(&mut self, model: &Model) {
         let waiting = model.services.iter().filter(|one| one.waiting.is_some());
         let used: BTreeSet<String> = waiting.map(|one| self.socket_name(one)).collect();
@@ -156,9 +158,9 @@ impl Room {
                 Ok(mut instance) => {
                     return drop(copy_bidirectional(&mut stream, &mut instance).await);
                 }
-                Err(_) => "The application has not started in time.",
+                Err(_) => "The app has not started in time.",
             },
-            _ => "Too many requests wait for the application to start.",
+            _ => "Too many requests are waiting for the app to start.",
         };
         if self.is_http {
             let answer = format!(
@@ -175,7 +177,7 @@ impl Room {
         }
     }
 
-    /// Wakes the application until one of its instances accepts a connection.
+    /// Wakes the app, and retries until one of its instances accepts a connection.
     async fn connect(&self) -> TcpStream {
         let mut snapshots = self.shared.snapshots.clone();
         loop {
@@ -196,7 +198,7 @@ impl Room {
         }
     }
 
-    /// All connections that wait share one report.
+    /// Reports that the app is needed. All waiting connections share one report.
     fn wake(&self) {
         let mut woken_at = self.woken_at.lock();
         if woken_at.is_none_or(|at| at.elapsed() >= WAKE_AGAIN) {

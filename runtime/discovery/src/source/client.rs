@@ -17,13 +17,13 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// One master, or one instance of Marathon's API.
 #[derive(Clone)]
 pub struct Server {
-    /// Its target is the prefix of all paths.
+    /// The base URL. Its target is the prefix of all paths.
     url: Url,
     login: Option<HeaderValue>,
 }
 
 impl Server {
-    /// `port` is used if `text` has neither a scheme nor a port.
+    /// Parses a server's address. `port` is the default if `text` has neither a scheme nor a port.
     pub(crate) fn parse(text: &str, port: u16) -> Result<Server, String> {
         let full = match (text.contains("://"), Endpoint::parse(text)) {
             (true, _) => text.to_owned(),
@@ -134,7 +134,7 @@ pub(crate) async fn chunk(stream: &mut Response) -> Result<hyper::body::Bytes, S
 }
 
 /// Limits the time of a request that a working server answers at once.
-pub(crate) async fn promptly<T>(
+pub(crate) async fn with_probe_timeout<T>(
     request: impl Future<Output = Result<T, String>>,
 ) -> Result<T, String> {
     let late = |_| Err(format!("no answer within {PROBE_TIMEOUT:?}"));

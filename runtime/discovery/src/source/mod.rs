@@ -18,13 +18,13 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-/// The pause before the next server is tried. It is short, because a new leader may continue an
-/// upgrade at once.
+/// The pause before the next server is tried. It is short, because a new leader may continue a
+/// rolling update at once.
 const RETRY: Duration = Duration::from_millis(50);
 /// The pause after [`QUICK_RETRIES`] failures in a row.
 const RETRY_SLOW: Duration = Duration::from_millis(500);
 const QUICK_RETRIES: u32 = 200;
-/// How often the leader is checked. A host that falls silent does not close its connections.
+/// How often the leader is checked. An unresponsive host does not close its connections.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Where tasks are read from.
@@ -51,7 +51,7 @@ pub struct Source {
     /// The reason of the last failure.
     failure: watch::Receiver<String>,
     confirmation: watch::Sender<Option<Confirmation>>,
-    /// Absent with `--master`.
+    /// The scheduler that is followed. `None` with `--master`.
     pub scheduler: Option<Arc<Scheduler>>,
     _tasks: JoinSet<()>,
 }

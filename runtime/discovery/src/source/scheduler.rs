@@ -1,6 +1,6 @@
 //! What a load balancer needs from `tepui service` besides its applications.
 
-use super::client::{Client, Server, promptly};
+use super::client::{Client, Server, with_probe_timeout};
 use crate::catalog::Endpoint;
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use tokio::sync::Notify;
 
-/// The load of one application on this balancer.
+/// The load of one app on this load balancer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Traffic {
@@ -23,7 +23,7 @@ pub struct Scheduler {
     pub(super) client: Arc<Client>,
     /// The instance that has answered last.
     pub(super) server: Mutex<Option<Server>>,
-    /// What is not sent yet, by the ids of applications.
+    /// The traffic that has not been sent yet, by app ID.
     pub(super) traffic: Mutex<BTreeMap<String, Traffic>>,
     pub(super) has_traffic: Notify,
 }
@@ -62,11 +62,11 @@ impl Scheduler {
     pub(crate) async fn master(&self) -> Result<String, String> {
         let server = self.server.lock().clone();
         let server = server.ok_or("no scheduler has answered")?;
-        let info: Option<Value> = promptly(self.client.json(&server, "/v2/info")).await?;
+        let info: Option<Value> = with_probe_timeout(self.client.json(&server, "/v2/info")).await?;
         let url = &info.unwrap_or_default()["marathon_config"]["mesos_leader_ui_url"];
         let master = url.as_str().and_then(Endpoint::parse);
         let mut master = master.ok_or_else(|| format!("{server} names no master"))?;
-        // The scheduler's loopback may not be ours.
+        // A loopback address refers to the scheduler's host, which may not be this one.
         let is_local = |host: &str| {
             host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
         };

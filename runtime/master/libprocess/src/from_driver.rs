@@ -6,7 +6,7 @@ use tepui_mesos::convert::scheduler::{Called, call_to_core};
 use tepui_mesos::protobuf::{ProtobufError, decode};
 use tepui_mesos::v1::scheduler::{self as v1, call};
 
-/// How the path of each message to a master begins.
+/// The prefix of the path of every message to a master.
 pub const PATH_START: &str = "/master/mesos.";
 
 /// The messages that a master accepts.
@@ -24,7 +24,7 @@ pub enum MessageName {
 }
 
 impl MessageName {
-    /// `None` for other messages, such as those of Mesos' agents.
+    /// The message with this path. `None` for other messages, such as those of Mesos' agents.
     #[must_use]
     pub fn of_path(path: &str) -> Option<MessageName> {
         let name = path.strip_prefix(PATH_START)?;

@@ -26,7 +26,7 @@ use tepui_mesos::reflect;
 /// The longest name in a pid. The driver's own have under 50 bytes.
 const NAME_BYTES_MAX: usize = 128;
 
-/// Where a part of a driver receives messages.
+/// The address at which one of a driver's processes receives messages.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Pid {
     address: SocketAddr,
@@ -56,7 +56,8 @@ impl Pid {
     }
 }
 
-/// Leaves out the name. With it, other programs on the driver's host can send in its place.
+/// Omits the name, because other programs on the driver's host could use it to impersonate the
+/// driver.
 impl fmt::Debug for Pid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.address.fmt(f)

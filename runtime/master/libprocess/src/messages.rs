@@ -21,7 +21,7 @@ message! {
         optional offer_constraints: OfferConstraints = 4;
     }
 
-    /// Also `FrameworkReregistered`.
+    /// Also used for `FrameworkReregistered`.
     FrameworkRegistered {
         required framework_id: FrameworkId = 1;
         required master_info: MasterInfo = 2;
@@ -46,7 +46,7 @@ message! {
         optional uuid: Vec<u8> = 6;
     }
 
-    /// Also `FrameworkToExecutor`.
+    /// Also used for `FrameworkToExecutor`.
     ExecutorToFramework {
         required agent_id: AgentId = 1;
         required framework_id: FrameworkId = 2;
@@ -65,7 +65,7 @@ message! {
         required message: String = 2;
     }
 
-    /// Also the other messages of a login: each has one text as its first field, or is empty.
+    /// Also used for the other login messages: each has one string as its first field, or is empty.
     AuthenticationStep {
         optional data: String = 1;
     }

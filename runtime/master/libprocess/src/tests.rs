@@ -11,7 +11,8 @@ use tepui_mesos::v1::{AgentId, ExecutorId, FrameworkId};
 
 const SENDER: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 7));
 
-/// Written by hand: the user `u`, the name `n`, an empty id, `force`, and the role `*` suppressed.
+/// A literal message: the user `u`, the name `n`, an empty id, `force`, and the role `*`
+/// suppressed.
 const SUBSCRIBE: &[u8] =
     b"\x10\x01\x1a\x11\x0a\x0a\x0a\x01u\x12\x01n\x1a\x02\x0a\x00\x10\x01\x1a\x01*";
 

@@ -125,7 +125,7 @@ fn update(status: TaskStatus, framework_id: Option<FrameworkId>, master: SocketA
 
 fn failure(failure: event::Failure, framework_id: Option<FrameworkId>) -> ToDriver {
     if failure.executor_id.is_none() {
-        // Both have the agent as their first field.
+        // The event and the message both have the agent as their first field.
         return ToDriver::new("LostSlave", &failure);
     }
     let message = ExitedExecutor {

@@ -13,7 +13,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// The result of one check.
 enum CheckResult {
-    /// It is not known yet, because this master's log is not up to date.
+    /// The result is unknown, because this master's log is not up to date.
     Unknown,
     /// The flag lists the current masters, or those of an earlier time (`outdated`).
     Matches { outdated: bool, flag: String },
@@ -21,10 +21,10 @@ enum CheckResult {
     Mismatch { flag: String },
 }
 
-/// Returns if `--masters` is wrong: the cluster never consisted of exactly the masters `given`,
-/// which are sorted. The text says with which list to start this master. A list that was right once
-/// is accepted, because after a change of the masters the others still start with their old command
-/// lines. If the list is accepted, this never returns.
+/// Returns only if `--masters` is wrong, that is, if the cluster never consisted of exactly the
+/// masters in the sorted list `given`. The result tells the operator which list to use. An outdated
+/// list is accepted, because after a membership change the other masters still start with their old
+/// command lines.
 pub async fn mismatch(node: Handle<MasterNode>, given: Vec<MasterId>) -> String {
     let member = node.inspect(|node| {
         let members = node.log().membership();

@@ -1,4 +1,4 @@
-//! A master whose disk is empty must not begin a new cluster alone if it was one of several
+//! A master whose disk is empty must not create a new cluster alone if it was one of several
 //! masters.
 
 use super::{Flags, Member, member};
@@ -26,8 +26,8 @@ impl Flags {
         if was_one && is_alone {
             return Err(Failure::usage(format!(
                 "--work_dir={} is empty, but master {} was one of several: to join the others \
-                 again, start it with --masters={masters}. To begin a new cluster instead, remove \
-                 {} first",
+                 again, start it with --masters={masters}. To create a new cluster instead, \
+                 remove {} first",
                 self.work_dir.display(),
                 self.id,
                 saved.path().display()

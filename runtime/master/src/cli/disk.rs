@@ -1,4 +1,4 @@
-//! What a master finds on its disk.
+//! Reads a master's log from its disk.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -28,10 +28,10 @@ pub enum InvalidMember {
     Address(#[from] address::InvalidAddress),
 }
 
-/// Reads `ID=HOST:PORT`.
+/// Parses `ID=HOST:PORT`.
 ///
 /// # Errors
-/// Says what is missing.
+/// If the ID or the address is missing or invalid.
 pub fn member(text: &str) -> Result<Member, InvalidMember> {
     let (id, at) = text
         .split_once('=')
@@ -90,7 +90,7 @@ impl Flags {
         let majority = members.len() / 2 + 1;
         if let Some(quorum) = self.quorum.filter(|quorum| *quorum != majority) {
             return Err(Failure::usage(format!(
-                "--quorum={quorum} does not fit {}: leave it out or say {majority}",
+                "--quorum={quorum} does not fit {}: leave it out or set it to {majority}",
                 tepui_core::words::counted(&members.len(), "master")
             )));
         }

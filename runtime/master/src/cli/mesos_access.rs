@@ -11,16 +11,17 @@ use tepui_node::cli::{Failure, security};
 use tepui_security::api::SetPrincipal;
 use tepui_security::token::is_password;
 
-const FIX: &str = "this cluster is open, so anybody may do everything. Secure it first: see \
-                    `tepui security --help`, or `tepui init` for a new one";
+const FIX: &str = "this cluster is insecure, so every client may do everything. Secure it first: see \
+         `tepui security --help`, or `tepui init` for a new one";
 
-/// The pause before principals that were not stored are tried again.
+/// The delay before storing the principals is retried.
 const RETRY: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct MesosAccess {
-    /// In a secure cluster: Mesos' file of principals and their secrets. It is read at the start. A
-    /// principal of an earlier import that is not in it loses its secret [env: TEPUI_CREDENTIALS].
+    /// In a secure cluster: Mesos' file of principals and their secrets, which is read at startup.
+    /// A previously imported principal that is no longer in the file loses its secret [env:
+    /// TEPUI_CREDENTIALS].
     #[arg(long, value_name = "PATH")]
     credentials: Option<String>,
     /// In a secure cluster: Mesos' ACLs for these principals [env: TEPUI_ACLS].
@@ -52,7 +53,7 @@ impl MesosAccess {
             let text = format!("--credentials and --acls would have no effect: {FIX}");
             return Err(Failure::usage(text));
         }
-        // Earlier releases started with these variables set.
+        // Only warn, because earlier releases started with these variables set.
         tracing::warn!("the variables for --credentials and --acls have no effect: {FIX}");
         Ok(None)
     }
@@ -67,8 +68,8 @@ pub(super) async fn store(files: Option<Arc<MesosFiles>>, manager: AccessManager
     let mut stored = manager.subscribe();
     let mut is_reported = false;
     loop {
-        // Neither fails, because `leader` and `manager` own the senders. A new cluster is open until
-        // its founding is stored.
+        // Neither wait can fail, because `leader` and `manager` own the senders. A new cluster
+        // counts as insecure until its initial state is stored.
         let _ = stored.wait_for(|access| access.mode != Mode::Open).await;
         let _ = leads.wait_for(|view| *view == LeaderView::ThisMaster).await;
         let principals = manager.access().principals;
@@ -80,7 +81,8 @@ pub(super) async fn store(files: Option<Arc<MesosFiles>>, manager: AccessManager
             (imported.notes.iter()).for_each(|note| tracing::warn!("{note}"));
         }
         let mut is_complete = true;
-        // One by one, so that an invalid name does not leave the former rights of all others.
+        // Store each principal separately, so that one invalid name does not block the updates of
+        // all others.
         for (name, rights) in imported.rights {
             let files = Arc::clone(&files);
             let access = manager.access();
@@ -100,14 +102,15 @@ pub(super) async fn store(files: Option<Arc<MesosFiles>>, manager: AccessManager
     }
 }
 
-/// Nothing changes if the files are as before, so that a restart ends no login.
+/// The changes for one principal. There are none if the files are unchanged, so that a restart does
+/// not log users out.
 fn changes(files: &MesosFiles, access: &Access, name: String, rights: Rights) -> Vec<Change> {
     let previous = access.principals.get(&name);
     let hash = previous.and_then(|previous| previous.password.as_ref());
     let password = match (files.secret(&name), hash) {
         (Some(secret), Some(hash)) if is_password(secret, hash) => None,
         (Some(secret), _) => Some(secret.to_owned()),
-        // As in Mesos, removing a line and restarting takes the access away.
+        // As in Mesos, removing a line and restarting revokes the access.
         (None, Some(_)) if files.lacks(&name) => Some(String::new()),
         (None, _) => None,
     };

@@ -55,8 +55,8 @@ pub struct Flags {
     /// The port to listen on.
     #[arg(long, env = "TEPUI_PORT", default_value_t = 5050)]
     pub(crate) port: u16,
-    /// This master's number in --masters. A list without numbers needs none: the master finds its
-    /// own address there [default: 1].
+    /// This master's number in --masters. Not needed if the list has no numbers: the master then
+    /// finds its own address in it [default: 1].
     #[arg(long = "id", env = "TEPUI_ID", value_name = "ID")]
     given_id: Option<u32>,
     /// All masters: 1=host:port,2=host:port,3=host:port. Without the numbers, they are numbered in
@@ -64,14 +64,14 @@ pub struct Flags {
     #[arg(long = "masters", env = "TEPUI_MASTERS", value_name = "MASTERS")]
     #[arg(value_delimiter = ',', value_parser = numbers::listed)]
     listed: Vec<numbers::Listed>,
-    /// This and `masters` are set by [`Flags::numbered`].
+    /// This master's number. [`Flags::numbered`] sets this field and `masters`.
     #[arg(skip)]
     pub(crate) id: u32,
     #[arg(skip)]
     pub(crate) masters: Vec<Member>,
-    /// How many masters are a majority. Tepui computes it from --masters, and does not start with
-    /// another value. With --zk and without --masters, 2 * QUORUM - 1 new masters find each other
-    /// in ZooKeeper.
+    /// The number of masters that form a majority. Tepui computes it from --masters, and refuses to
+    /// start with another value. With --zk and without --masters, 2 * QUORUM - 1 new masters find
+    /// each other in ZooKeeper.
     #[arg(long, env = "TEPUI_QUORUM")]
     pub(crate) quorum: Option<usize>,
     /// The directory for the replicated log.
@@ -86,7 +86,7 @@ pub struct Flags {
     /// are offered only to frameworks with the capability REGION_AWARE.
     #[arg(long, env = "TEPUI_DOMAIN", value_parser = domain)]
     pub(crate) domain: Option<Domain>,
-    /// The cluster's name, as web pages and /state show it.
+    /// The cluster's name, as shown in the web UI and in /state.
     #[arg(long, env = "TEPUI_CLUSTER", default_value = "")]
     pub(crate) cluster: String,
     /// How long an agent may take to answer a ping [default: 15secs].
@@ -124,12 +124,14 @@ pub struct Flags {
     /// gpupacking, fgd, fgdx or fgdq40 [default: random].
     #[arg(long = "agent_order", env = "TEPUI_AGENT_ORDER")]
     pub(crate) agent_order: Option<AgentOrder>,
-    /// A file with one host name on each line, read again every second. Agents on other hosts keep
-    /// their tasks, but are not offered. Give all masters the same list [default: *, all hosts].
+    /// A file with one host name per line, reloaded every second. Agents on other hosts keep their
+    /// tasks, but their resources are not offered. Give all masters the same list [default: *, all
+    /// hosts].
     // Not a `PathBuf`, which would reject an empty variable.
     #[arg(long, env = "TEPUI_WHITELIST", value_name = "FILE")]
     pub(crate) whitelist: Option<std::ffi::OsString>,
-    /// Exit with 2 instead of 0 after the removal from the cluster, so that the unit stops.
+    /// Exit with code 2 instead of 0 after being removed from the cluster, so that the systemd unit
+    /// stops.
     #[arg(long = "fail_if_removed", hide = true)]
     fail_if_removed: bool,
     /// The settings of this host that joining hosts copy. The master only shows them in /flags.
@@ -143,7 +145,7 @@ pub struct Flags {
     #[cfg(feature = "zookeeper")]
     #[arg(long, env = "TEPUI_ZK")]
     pub(crate) zk: Option<tepui_node::zookeeper::Address>,
-    /// How long ZooKeeper waits for a silent master before it removes the master's node.
+    /// How long ZooKeeper waits for an unresponsive master before it removes the master's node.
     #[cfg(feature = "zookeeper")]
     #[arg(
         long = "zk_session_timeout",
@@ -152,10 +154,10 @@ pub struct Flags {
         default_value = "10secs"
     )]
     pub(crate) zk_session_timeout: Duration,
-    /// The directory with the files of Mesos' own web interface.
+    /// The directory with the files of Mesos' own web UI.
     #[arg(long = "webui_dir", env = "TEPUI_WEBUI_DIR")]
     pub(crate) webui_dir: Option<PathBuf>,
-    /// Whether there are metrics for each framework.
+    /// Whether to publish separate metrics for each framework.
     #[arg(
         long = "publish_per_framework_metrics",
         env = "TEPUI_PUBLISH_PER_FRAMEWORK_METRICS",
@@ -166,7 +168,7 @@ pub struct Flags {
     )]
     pub(crate) publish_per_framework_metrics: bool,
     /// How long the certificates of a secure cluster are valid. Hosts renew them after half of that
-    /// time. Give all masters the same.
+    /// time. Use the same value on all masters.
     #[arg(
         long = "certificate_lifetime",
         env = "TEPUI_CERTIFICATE_LIFETIME",
@@ -174,8 +176,8 @@ pub struct Flags {
         default_value = "30days"
     )]
     pub(crate) certificate_lifetime: Duration,
-    /// How many previous values of each secret are kept, so that an app can return to the one that
-    /// worked. Upgrade all masters first, and give them the same.
+    /// How many previous values of each secret are kept, so that an app can roll back to the value
+    /// that worked. Upgrade all masters first, and use the same value on all of them.
     #[arg(long = "secret_history", env = "TEPUI_SECRET_HISTORY", default_value_t = 0,
           value_parser = crate::secrets::history_length)]
     pub(crate) secret_history: u8,
@@ -238,11 +240,11 @@ pub use disk::JOURNAL_BYTES;
 /// Runs one master until a signal stops it.
 ///
 /// # Errors
-/// When a flag is wrong, or the node cannot start or go on.
+/// If a flag is invalid, or the node cannot start or continue.
 pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     flags.wire.apply();
     let flags = &flags.numbered()?;
-    // Report wrong flags at once, also if the other masters are still to be found.
+    // Report invalid flags at once, even if the other masters have yet to be discovered.
     let quorum = if flags.has_roster() {
         None
     } else {
@@ -310,8 +312,9 @@ impl Flags {
             .state_dir
             .clone()
             .unwrap_or_else(process::default_state_dir);
-        // An agent may have its work directory in this directory, and its tasks must get through.
-        // If the directory cannot be made, that is reported with the first mark.
+        // An agent may have its work directory below this directory, so its tasks must be able to
+        // traverse it. A failure to create the directory is reported when the first mark is
+        // written.
         if std::fs::create_dir(&state_dir).is_ok() {
             let passable = std::os::unix::fs::PermissionsExt::from_mode(0o711);
             let _ = std::fs::set_permissions(&state_dir, passable);
@@ -322,9 +325,9 @@ impl Flags {
         }
     }
 
-    /// Opens and reads the log. If it is empty, checks that this master does not begin a new
-    /// cluster by mistake: a list of the masters is also saved outside of the work directory.
-    /// Returns the log and this list.
+    /// Opens and reads the log. If it is empty, checks the list of masters that is saved outside of
+    /// the work directory, so that this master does not create a new cluster by mistake. Returns
+    /// the log and that list.
     fn open_disk(
         &self,
         rng: &Rng,
@@ -348,13 +351,13 @@ impl Flags {
         Ok(Guard::new(names, self.webui_dir.is_some()))
     }
 
-    /// Stores what happens, also while another master leads.
+    /// Stores the timeline on disk, even while another master leads.
     fn keep_timeline(&self, ports: &MasterPorts, serving: &Runtime) {
         let timeline = ports.mirror.timeline();
         let started = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let path = self.work_dir.join("timeline");
         if let Err(error) = timeline.open(&path, self.id, started.as_secs()) {
-            tracing::warn!(%error, "what happened is only kept in memory");
+            tracing::warn!(%error, "the timeline is only kept in memory");
         }
         serving.spawn(timeline.clone().follow(ports.leader.clone()));
     }

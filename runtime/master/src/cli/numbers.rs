@@ -65,7 +65,7 @@ impl Flags {
         let ip = self.listen.advertise_ip.unwrap_or(self.listen.ip);
         let name = format!("{}:{port}", self.listen.host_name());
         let is_own = |address: &str| {
-            // A name that cannot be resolved yet is taken for that of another host.
+            // A name that cannot be resolved yet is assumed to be another host's.
             let mut resolved = address.to_socket_addrs().into_iter().flatten();
             address == name || resolved.any(|at| at.port() == port && is_reached_at(ip, at.ip()))
         };

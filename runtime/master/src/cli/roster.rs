@@ -38,10 +38,10 @@ const QUORUM_MAX: usize = 16;
 const PAUSE: Duration = Duration::from_millis(500);
 const ROUND_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Stored as JSON, in ZooKeeper and on disk.
+/// The list of masters, stored as JSON in ZooKeeper and on disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Roster {
-    /// This and `epoch` are those of the log's membership, and zero before it has one.
+    /// The cluster's ID from the log's membership. This and `epoch` are zero until the log has one.
     cluster: u64,
     epoch: u64,
     masters: BTreeMap<u32, String>,
@@ -64,7 +64,7 @@ impl Roster {
         }
     }
 
-    /// In the format of `--masters`.
+    /// The roster in the format of `--masters`.
     fn list(&self) -> String {
         let each = self.masters.iter().map(|(id, at)| format!("{id}={at}"));
         each.collect::<Vec<_>>().join(",")
@@ -79,14 +79,16 @@ struct Registrar {
     me: String,
     client: Option<Client>,
     logged: String,
-    /// The candidates for the roster, and since when they are the same.
+    /// The candidates for the roster, and when that list last changed.
     candidates: (Vec<String>, Instant),
-    /// The published leader while it is not this lone master, and since when.
+    /// For a lone master: another leader that is published at its path, and when that was first
+    /// seen.
     rival: Option<(String, Instant)>,
 }
 
 impl Flags {
-    /// Whether the list of masters comes from ZooKeeper. A member stays one without `--quorum`.
+    /// Whether the list of masters comes from ZooKeeper. A master with a stored roster keeps using
+    /// it, even without `--quorum`.
     pub(super) fn has_roster(&self) -> bool {
         let is_several = (2..=QUORUM_MAX).contains(&self.quorum.unwrap_or(1));
         self.has_only_zk() && (is_several || self.roster_file().exists())
@@ -333,7 +335,7 @@ impl Registrar {
             }
         };
         self.warn(format!("{leader} leads at {}", self.zk));
-        // It may be a former address of this master, whose session has not yet expired.
+        // The rival may be a previous address of this master, whose session has not expired yet.
         let rival = self
             .rival
             .take()
@@ -352,7 +354,8 @@ impl Registrar {
         loop {
             match self.look_around().await? {
                 Some(theirs) if !is_new => return Err(self.is_second(&theirs.list())),
-                // Only its log shows whether an old master shares a cluster with that leader.
+                // Wait only if this master is new. For an existing master, only its log shows
+                // whether it shares a cluster with that leader.
                 None if is_new && self.rival.is_some() => sleep(PAUSE).await,
                 roster => return Ok(roster),
             }
@@ -366,7 +369,8 @@ impl Registrar {
             if let Some(Some(roster)) = self.check(round.unwrap_or(Err(Error::Timeout))) {
                 break roster;
             }
-            // An operator starts the next master only after `systemctl start` has returned here.
+            // Report readiness now: an operator starts the next master only after `systemctl start`
+            // has returned here.
             tepui_node::cli::notify::ready();
             sleep(PAUSE).await;
         };
@@ -402,7 +406,7 @@ impl Registrar {
         let ephemeral = CreateMode::Ephemeral.with_acls(acls(&self.zk));
         let node = format!("{directory}/{prefix}{}", self.me);
         match client.create(&node, &[], &ephemeral).await {
-            // The node of an earlier process serves as well, until its session expires.
+            // The node of an earlier process counts as well, until its session expires.
             Ok(_) | Err(Error::NodeExists) => {}
             Err(error) => return Err(error),
         }
@@ -460,7 +464,8 @@ impl Registrar {
             if !is_same_cluster && !is_listed {
                 return Ok(Some(theirs));
             }
-            // With another id, it is from before the log began, or before all disks were emptied.
+            // A roster with another cluster ID dates from before the log was created, or before all
+            // disks were emptied.
             self.write(own, Some(version)).await?;
         }
         Ok(None)

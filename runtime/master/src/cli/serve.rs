@@ -153,7 +153,8 @@ fn exit_code(flags: &Flags, ended: Ended) -> Result<ExitCode, Failure> {
     }
 }
 
-/// Returns if the cluster never had the masters `given`, or if another one has the path of `--zk`.
+/// Returns only if the cluster never had the masters `given`, or if another cluster owns the path
+/// of `--zk`.
 #[cfg_attr(not(feature = "zookeeper"), allow(unused_variables))]
 async fn wrong_cluster(
     flags: &Flags,
@@ -172,7 +173,7 @@ async fn wrong_cluster(
     Failure::usage(mismatch.await)
 }
 
-/// What serves the native connections.
+/// Builds the handler of native connections.
 fn peers(
     flags: &Flags,
     ports: &MasterPorts,

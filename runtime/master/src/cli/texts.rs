@@ -18,8 +18,8 @@ const ALWAYS: [(&str, &str); 27] = [
     ("authenticate_http_readwrite", "false"),
     ("filter_gpu_resources", "true"),
     ("framework_sorter", "drf"),
-    // With one of these flags, the process only prints a text and ends. So a running master never
-    // has them.
+    // With one of these flags, the process only prints something and exits. So a running master
+    // never has them.
     ("help", "false"),
     ("version", "false"),
     // Tepui never looks up the host's name in DNS.
@@ -47,7 +47,7 @@ const ALWAYS: [(&str, &str); 27] = [
     ("offer_constraints_re2_max_program_size", "0"),
 ];
 
-/// All flags.
+/// All flags with their values.
 pub(super) fn of(flags: &Flags, config: &Config) -> BTreeMap<String, String> {
     let mut all = given(flags);
     let always = ALWAYS.iter();

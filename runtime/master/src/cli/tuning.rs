@@ -53,7 +53,8 @@ pub(crate) struct Tuning {
         env = "TEPUI_REGISTRY_MAX_AGENT_COUNT"
     )]
     registry_max_agent_count: Option<usize>,
-    /// How fast silent agents are marked unreachable, for example 1/10mins [default: at once].
+    /// The maximum rate at which unresponsive agents are marked unreachable, for example 1/10mins
+    /// [default: at once].
     #[arg(long = "agent_removal_rate_limit", env = "TEPUI_AGENT_REMOVAL_RATE_LIMIT",
           value_parser = rate_limit)]
     agent_removal_rate_limit: Option<RateLimit>,
@@ -142,7 +143,7 @@ fn set<T: Copy>(place: &mut T, flag: Option<T>) {
 
 /// Reads a rate as Mesos writes it.
 fn rate_limit(text: &str) -> Result<RateLimit, String> {
-    let wrong = || format!("'{text}' is no rate: write 1/10mins");
+    let wrong = || format!("'{text}' is not a rate: write 1/10mins");
     let (permits, per) = text.split_once('/').ok_or_else(wrong)?;
     let permits = permits
         .trim()
@@ -163,7 +164,7 @@ fn percentage(text: &str) -> Result<u8, String> {
     let number = number.and_then(|number| number.parse::<f64>().ok());
     match number {
         Some(percent) if (0.0..=100.0).contains(&percent) => Ok(percent as u8),
-        _ => Err(format!("'{text}' is no percentage: write 30%")),
+        _ => Err(format!("'{text}' is not a percentage: write 30%")),
     }
 }
 

@@ -5,7 +5,8 @@ use std::time::Duration;
 use tepui_core::master::leading::Config;
 use tepui_mesos::duration;
 
-/// With very short pings, running agents would not find a new leader in time.
+/// The minimum of the automatic timeout. With very short pings, running agents would otherwise not
+/// find a new leader in time.
 const AUTO_MIN: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug)]
@@ -16,14 +17,14 @@ enum FailoverTimeout {
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct Waits {
-    /// Shortens --agent_reregister_timeout after a change of leader, unless the masters have all
-    /// just started or more than half of the agents are missing. With auto, it is as long as pings
-    /// may stay unanswered, unless --agent_reregister_timeout is given [default: not shortened;
-    /// with 'tepui start', auto].
+    /// A shorter --agent_reregister_timeout for use after a change of leader, unless all masters
+    /// have just started or more than half of the agents are missing. With auto, it equals the time
+    /// that pings may stay unanswered, unless --agent_reregister_timeout is given [default: not
+    /// shortened; with 'tepui start', auto].
     #[arg(long = "agent_failover_timeout", env = "TEPUI_AGENT_FAILOVER_TIMEOUT",
           value_parser = failover_timeout)]
     agent_failover_timeout: Option<FailoverTimeout>,
-    /// For how long no agent is marked unreachable while more than half of them do not answer
+    /// How long to delay marking agents unreachable while more than half of them are unresponsive
     /// [default: no wait; 'tepui init' sets 10mins].
     #[arg(long = "mass_failure_timeout", env = "TEPUI_MASS_FAILURE_TIMEOUT",
           value_parser = duration::parse)]

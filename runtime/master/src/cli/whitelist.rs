@@ -16,19 +16,19 @@ use tepui_node::driver::Handle;
 /// The time between two reads.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Enough for 50,000 names of 80 characters.
+/// The maximum size of the file, enough for 50,000 names of 80 characters.
 const BYTES_MAX: u64 = 4 << 20;
 
 /// The text of the file, or why it cannot be read.
 type Contents = Result<String, String>;
 
-/// Queues the first list, so call it before agents can connect. No state of the file is an error:
-/// as in Mesos, a master starts without it.
+/// Watches the file. It queues the first list, so call it before agents can connect. A missing or
+/// invalid file is not an error: as in Mesos, the master starts without it.
 pub(super) async fn watch(flag: Option<&OsStr>, node: &Handle<MasterNode>) -> Result<(), Failure> {
     let Some(path) = flag.and_then(path_of).map(Path::to_owned) else {
         return Ok(());
     };
-    // The first read is used at once. A part of the list is better than offers of all agents.
+    // Use the first read at once: even a partial list is better than offering all agents.
     let first = read(&path);
     if let Some(hosts) = report(&path, &first) {
         node.input(Input::Whitelist(hosts)).await;
@@ -101,8 +101,8 @@ fn report(path: &Path, contents: &Contents) -> Option<Whitelist> {
     hosts.ok()
 }
 
-/// Detects changes that are complete. Satellite empties the file and then writes it in place, so a
-/// single read may see a part of the list.
+/// Waits until a change of the file is complete. Satellite empties the file and then writes it in
+/// place, so a single read may see a partial list.
 struct Reads {
     used: Contents,
     last: Contents,

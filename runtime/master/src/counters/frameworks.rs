@@ -26,8 +26,8 @@ const CALLS: [&str; 17] = [
     "request",
 ];
 
-/// `None` for a call that Mesos does not have.
-const fn place_of_call(call: &Call) -> Option<usize> {
+/// The call's index in [`CALLS`]. `None` for a call that Mesos does not have.
+const fn call_index(call: &Call) -> Option<usize> {
     Some(match call {
         Call::Subscribe { .. } => 0,
         Call::Teardown => 1,
@@ -98,7 +98,7 @@ pub const OPERATIONS: [&str; 10] = [
 ];
 
 /// The operation's index in [`OPERATIONS`]; `None` if the operation could not be decoded.
-fn place_of_operation(operation: &OfferOperation) -> Option<usize> {
+fn operation_index(operation: &OfferOperation) -> Option<usize> {
     let name = match operation {
         OfferOperation::Launch(_) | OfferOperation::Malformed { group: false, .. } => "launch",
         OfferOperation::LaunchGroup { .. } | OfferOperation::Malformed { group: true, .. } => {
@@ -127,7 +127,7 @@ pub struct Framework {
 
 impl Framework {
     /// Passes all counts to `add`, with names that begin with `prefix`.
-    pub fn tell(&self, prefix: &str, add: &mut impl FnMut(&str, f64)) {
+    pub fn collect(&self, prefix: &str, add: &mut impl FnMut(&str, f64)) {
         let mut kind = |kind: &str, names: &[&str], counts: &[u64]| {
             add(
                 &format!("{prefix}{kind}"),
@@ -185,7 +185,7 @@ impl Frameworks {
             self.nameless.insert(peer);
             return;
         }
-        if let (Some(framework), Some(place)) = (self.by_id.get_mut(id), place_of_call(call)) {
+        if let (Some(framework), Some(place)) = (self.by_id.get_mut(id), call_index(call)) {
             framework.calls[place] += 1;
             if let Call::Decline { offer_ids, .. } = call {
                 framework.offers_declined += offer_ids.len() as u64;
@@ -204,12 +204,12 @@ impl Frameworks {
     }
 
     /// The indices in [`OPERATIONS`] of an accept's operations.
-    pub fn places(operations: &[OfferOperation]) -> Vec<usize> {
-        operations.iter().filter_map(place_of_operation).collect()
+    pub fn operation_indices(operations: &[OfferOperation]) -> Vec<usize> {
+        operations.iter().filter_map(operation_index).collect()
     }
 
     /// Counts an event that is sent to a scheduler.
-    pub fn told(&mut self, peer: Peer, event: &Event) {
+    pub fn sent(&mut self, peer: Peer, event: &Event) {
         if let Event::Subscribed { framework_id, .. } = event {
             self.peers.insert(peer, framework_id.clone());
             let framework = self.by_id.entry(framework_id.clone()).or_default();
@@ -235,7 +235,7 @@ impl Frameworks {
     }
 
     /// Removes a closed connection.
-    pub fn hung_up(&mut self, peer: Peer) {
+    pub fn disconnected(&mut self, peer: Peer) {
         self.peers.remove(&peer);
         self.nameless.remove(&peer);
     }
@@ -279,9 +279,9 @@ mod tests {
     use super::*;
     use tepui_core::model::Filters;
 
-    fn told(framework: &Framework) -> BTreeMap<String, f64> {
+    fn sent(framework: &Framework) -> BTreeMap<String, f64> {
         let mut all = BTreeMap::new();
-        framework.tell("", &mut |name: &str, value| {
+        framework.collect("", &mut |name: &str, value| {
             all.insert(name.to_owned(), value);
         });
         all
@@ -302,7 +302,7 @@ mod tests {
             ballot: tepui_core::log::Ballot::NONE,
         };
         frameworks.nameless.insert(peer);
-        frameworks.told(peer, &subscribed);
+        frameworks.sent(peer, &subscribed);
         frameworks.greeted(&id);
         let decline = Call::Decline {
             offer_ids: Vec::new(),
@@ -310,7 +310,7 @@ mod tests {
         };
         frameworks.on_call(peer, Some(&id), &decline);
         frameworks.accepted(&id, 2, &[0, 0]);
-        let all = told(frameworks.get(&id).unwrap());
+        let all = sent(frameworks.get(&id).unwrap());
         assert_eq!((all["calls"], all["calls/subscribe"]), (2.0, 1.0));
         assert_eq!((all["events"], all["events/heartbeat"]), (2.0, 1.0));
         assert_eq!(
@@ -327,7 +327,7 @@ mod tests {
         frameworks.task(&id, Some(TaskState::Staging), TaskState::Running);
         frameworks.task(&id, None, TaskState::Running);
         frameworks.task(&id, Some(TaskState::Running), TaskState::Failed);
-        let all = told(frameworks.get(&id).unwrap());
+        let all = sent(frameworks.get(&id).unwrap());
         assert_eq!(all["tasks/active/task_running"], 1.0);
         assert_eq!(all["tasks/active/task_staging"], 0.0);
         assert_eq!(all["tasks/terminal/task_failed"], 1.0);

@@ -12,7 +12,7 @@ use tepui_core::model::{OperationState, TaskState};
 use tepui_core::time::{Now, Time};
 use tepui_node::histogram::{ALLOCATION, INPUT, REGISTRY_STORE, TASK_LAUNCH};
 
-/// How many tasks are measured that do not run yet. Others are left out.
+/// The maximum number of launches that are timed at once. Further ones are not measured.
 const LAUNCHES_MAX: usize = 100_000;
 
 /// An accept that is being handled.
@@ -44,7 +44,7 @@ pub struct LeaderStatistics {
     /// When the handling of the current input began, if it can run an allocation cycle.
     begun: Option<Instant>,
     input_began: Option<Instant>,
-    /// When tasks were accepted that do not run yet.
+    /// When each task that is not running yet was accepted.
     launched: HashMap<(FrameworkId, TaskId), Time>,
     elected_at: Option<Time>,
     allocation_due: Option<Time>,
@@ -83,7 +83,7 @@ impl LeaderStatistics {
             self.accepting = Some(Accepting {
                 framework_id: id.clone(),
                 offers: offer_ids.len() as u64,
-                operations: Frameworks::places(operations),
+                operations: Frameworks::operation_indices(operations),
             });
         }
     }
@@ -145,7 +145,7 @@ impl LeaderStatistics {
         self.launched.clear();
     }
 
-    /// Measures how long a task takes to run.
+    /// Measures how long a task takes from its acceptance until it is running.
     fn launch(
         &mut self,
         framework_id: &FrameworkId,

@@ -31,7 +31,7 @@ impl Timings {
 
     /// Passes the last duration to `add` under `name`, and statistics below `name`. Without any
     /// duration all of them are 0, because exporters expect every name on every master.
-    pub fn tell(&self, name: &str, add: &mut impl FnMut(&str, f64)) {
+    pub fn collect(&self, name: &str, add: &mut impl FnMut(&str, f64)) {
         add(name, self.milliseconds.back().copied().unwrap_or(0.0));
         add(&format!("{name}/count"), self.milliseconds.len() as f64);
         let mut sorted: Vec<f64> = self.milliseconds.iter().copied().collect();
@@ -58,11 +58,11 @@ mod tests {
     use super::*;
     use std::collections::BTreeMap;
 
-    fn told(durations: impl Iterator<Item = f64>) -> BTreeMap<String, f64> {
+    fn sent(durations: impl Iterator<Item = f64>) -> BTreeMap<String, f64> {
         let mut timings = Timings::default();
         durations.for_each(|duration| timings.note(duration));
         let mut all = BTreeMap::new();
-        timings.tell("ms", &mut |name: &str, value| {
+        timings.collect("ms", &mut |name: &str, value| {
             all.insert(name.to_owned(), value);
         });
         all
@@ -70,16 +70,16 @@ mod tests {
 
     #[test]
     fn all_figures_are_there_from_the_beginning() {
-        let none = told(std::iter::empty());
+        let none = sent(std::iter::empty());
         assert_eq!(none.len(), 10);
         assert!(none.values().all(|figure| *figure == 0.0), "{none:?}");
-        let one = told([7.0].into_iter());
+        let one = sent([7.0].into_iter());
         assert_eq!((one["ms/count"], one["ms/p99"]), (1.0, 7.0));
     }
 
     #[test]
     fn figures_lie_between_the_least_and_the_most() {
-        let all = told((0..=2_000).map(f64::from));
+        let all = sent((0..=2_000).map(f64::from));
         assert_eq!(all["ms"], 2_000.0);
         assert_eq!((all["ms/count"], all["ms/min"]), (1_000.0, 1_001.0));
         assert_eq!((all["ms/max"], all["ms/p50"]), (2_000.0, 1_500.5));

@@ -20,17 +20,17 @@ use tepui_security::token::{self, TICKET_PREFIX, Token};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-/// How long a follower waits for a token that the leader may just have made.
+/// How long a follower waits for a token that the leader may have just created.
 const LAG: Duration = Duration::from_secs(1);
 
 /// How long a password waits for its turn. Only one is hashed at a time, so wrong ones cost at
 /// most one core.
 const HASH_QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The most results of hashes that are kept.
+/// The maximum number of cached password checks.
 const VERDICTS_MAX: usize = 4_096;
 
-/// The most tokens whose check is remembered.
+/// The maximum number of cached token checks.
 const CHECKED_MAX: usize = 1_024;
 
 /// The masters' [`IdentityProvider`].
@@ -39,15 +39,17 @@ pub(super) struct Authenticator {
     replica: Replica,
     leader: Leader,
     keyring: Arc<Keyring>,
-    /// By the digest of the stored hash and the presented password.
+    /// Cached results of password checks, keyed by a digest of the stored hash and the presented
+    /// password.
     verdicts: Arc<Mutex<HashMap<[u8; 32], bool>>>,
     hashing: Arc<Semaphore>,
-    /// Valid tokens by the digest of their text, with the revision at which they were checked. A
-    /// scheduler sends its token with each acknowledgement.
+    /// Cached valid tokens, keyed by their digest, with the revision at which they were checked. A
+    /// scheduler sends its token with every acknowledgement, so the check must be cheap.
     checked: Mutex<HashMap<[u8; 32], (u64, Identity)>>,
 }
 
-/// What a ticket contains. It has no rights, so these end with the token.
+/// The content of a ticket. It holds no permissions of its own, so deleting the token invalidates
+/// it.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Ticket {
     pub(super) token: TokenId,
@@ -78,7 +80,7 @@ fn refused(why: impl std::fmt::Display) -> Denied {
     Denied::Refused(why.to_string())
 }
 
-/// What is stored about `token`, if it has the secret and can be used now.
+/// Returns the stored record of `token`, if the secret matches and the token is currently usable.
 pub(super) fn check_token<'a>(
     access: &'a Access,
     token: &Token,
@@ -87,12 +89,12 @@ pub(super) fn check_token<'a>(
     let is_own = |one: &access::Authority| Pin::of(&one.certificate.0) == Some(token.pin);
     match access.tokens.get(&id) {
         Some(stored) if !token.matches(stored) => Err(format!(
-            "token {id} has a wrong secret. Copy it again, or make a new one with `tepui token \
+            "token {id} has a wrong secret. Copy it again, or create a new one with `tepui token \
              create`"
         )),
         None if !access.authorities.iter().any(is_own) => Err(format!(
             "token {id} is of another cluster. Check the address, and use a token that this \
-             cluster has made"
+             cluster has issued"
         )),
         _ => access.usable_token(id, token::now()).map_err(|why| why.0),
     }
@@ -120,7 +122,7 @@ fn identify_token(access: &Access, id: TokenId) -> Result<Identity, Denied> {
     match &token.grant {
         Grant::Principal(name) => principal(access, name, Some(id)),
         _ => Err(refused(format!(
-            "token {id} only joins hosts or logs in to the page. Use the token of a principal: \
+            "token {id} only joins hosts or logs in to the web UI. Use the token of a principal: \
              see `tepui token create --help`"
         ))),
     }
@@ -149,12 +151,13 @@ impl Authenticator {
         self.replica.0.borrow().clone()
     }
 
-    /// The state, once it `lists` something or this master can be sure that it does not.
+    /// Returns the access state once `lists` holds for it, or once this master can be sure that it
+    /// will not hold.
     async fn caught_up(&self, lists: impl Fn(&Access) -> bool) -> Result<Access, Denied> {
         let is_sure = |access: &Access| {
             lists(access) || access.revision > 0 && self.leader.view() == LeaderView::ThisMaster
         };
-        // A leader that has just been founded, or a follower, may only be a moment behind.
+        // A follower, or the leader of a new cluster, may be a moment behind, so wait briefly.
         if !is_sure(&self.access()) {
             drop(timeout(LAG, self.replica.0.subscribe().wait_for(&lists)).await);
         }
@@ -219,7 +222,8 @@ impl Authenticator {
         Ok(identity)
     }
 
-    /// The owner of a token that was checked, unless it has expired or any right has changed since.
+    /// The cached identity of a token, unless the token has expired or the access state has changed
+    /// since.
     fn cached(&self, key: &[u8; 32]) -> Option<Identity> {
         let (revision, identity) = self.checked.lock().get(key)?.clone();
         let access = self.replica.0.borrow();
@@ -229,7 +233,7 @@ impl Authenticator {
 
     fn identify_ticket(&self, text: &str, server: Option<&Name>) -> Result<Identity, Denied> {
         let access = self.access();
-        // Only the key in use counts: a revoked master may have the former ones.
+        // Accept only the current key: a revoked master may still have the previous keys.
         let key = access
             .key
             .map(|id| self.keyring.get(id))
@@ -268,7 +272,7 @@ impl Authenticator {
             return Ok(verdict);
         }
         let busy = || {
-            let why = "Too many passwords wait to be checked. Try again, or use a token.";
+            let why = "Too many passwords are waiting to be checked. Try again, or use a token.";
             Denied::Unavailable(why.into())
         };
         let turn = timeout(
@@ -277,19 +281,21 @@ impl Authenticator {
         )
         .await;
         let turn = turn.map_err(|_| busy())?;
-        // In a burst, an earlier request had the same password.
+        // During a burst, another request may have checked the same password while this one waited.
         if let Some(verdict) = cached() {
             return Ok(verdict);
         }
         let password = password.to_owned();
         let verdicts = Arc::clone(&self.verdicts);
-        // The thread keeps the turn and stores the result, since the client may leave before.
+        // The blocking thread holds the permit and stores the result, because the client may
+        // disconnect first.
         let hashing = move || {
             let _turn = turn;
             let verdict = token::is_password(&password, &stored);
             let mut verdicts = verdicts.lock();
             if verdicts.len() >= VERDICTS_MAX {
-                // Wrong passwords must not push out the right ones.
+                // Evict wrong passwords first, so that they cannot push the correct ones out of the
+                // cache.
                 verdicts.retain(|_, is_correct| *is_correct);
             }
             if verdicts.len() >= VERDICTS_MAX {
@@ -305,8 +311,8 @@ impl Authenticator {
 }
 
 impl IdentityProvider for Authenticator {
-    /// The identity counts too, because the log is empty before the founding and after a disk was
-    /// replaced.
+    /// Also considers this host's identity, because the log is empty before the initial state is
+    /// stored, and after a disk was replaced.
     fn mode(&self) -> Mode {
         self.replica.0.borrow().mode.max(security::mode())
     }

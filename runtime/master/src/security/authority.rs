@@ -1,4 +1,4 @@
-//! The mode and the authorities: securing a running cluster, and replacing its authority.
+//! The security mode and the CAs: securing a running cluster, and rotating its CA.
 
 use super::duties::{address, nudge_agents};
 use super::routes::{Outcome, SecurityRequest, conflict, invalid, local_failure};
@@ -16,10 +16,10 @@ use tepui_security::seal::{self, ClusterKey};
 /// How long a master may take to show its certificate.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The authority that signs.
+/// The current CA, which signs new certificates.
 pub(super) fn latest(access: &Access) -> Result<&access::Authority, Refusal> {
     access.authorities.last().ok_or_else(|| {
-        let why = "This cluster is open, and has no authority. Run `tepui security enable` first.";
+        let why = "This cluster is insecure, and has no CA. Run `tepui security enable` first.";
         Refusal::Conflict(why.into())
     })
 }
@@ -28,10 +28,13 @@ pub(super) fn pin(access: &Access) -> Result<Pin, Refusal> {
     certificates::pin(&latest(access)?.certificate.0).map_err(local_failure)
 }
 
-/// The latest authority with its key.
+/// The current CA with its unsealed key.
 pub(super) fn signer(manager: &AccessManager, access: &Access) -> Result<Authority, Refusal> {
     let latest = latest(access)?;
-    let sealed = latest.key.as_ref().expect("the latest is never retired");
+    let sealed = latest
+        .key
+        .as_ref()
+        .expect("the current CA is never retired");
     let key = manager.unseal(seal::AUTHORITY, sealed)?;
     Authority::from_der(&latest.certificate.0, &key).map_err(local_failure)
 }
@@ -40,7 +43,7 @@ fn trusted(access: &Access) -> impl Iterator<Item = &access::Authority> {
     access.authorities.iter().filter(|one| one.key.is_some())
 }
 
-/// The trusted authorities.
+/// The trusted CAs in PEM.
 pub(super) fn pem(access: &Access) -> Result<String, Refusal> {
     latest(access)?;
     let trusted: Vec<_> = trusted(access).map(|one| &one.certificate.0).collect();
@@ -51,7 +54,7 @@ pub(super) fn is_rotating(access: &Access) -> bool {
     trusted(access).count() > 1
 }
 
-/// The hosts whose certificates are of a former authority.
+/// The hosts whose certificates were signed by a previous CA.
 pub(super) fn behind(access: &Access) -> impl Iterator<Item = (access::HostId, &access::Host)> {
     let latest = latest(access).map_or(0, |latest| latest.number);
     let hosts = access.hosts.iter().map(|(id, host)| (*id, &**host));
@@ -100,7 +103,7 @@ pub(super) async fn status(call: &SecurityRequest) -> Outcome<Status> {
         is_rotating: is_rotating(access),
         ..Status::default()
     };
-    // Any caller may learn the mode and the authority.
+    // Any caller may see the mode and the CA, but not the details below.
     if !call.caller.may(Action::ViewCluster, &Object::CLUSTER) {
         return Ok(status);
     }
@@ -116,7 +119,7 @@ pub(super) async fn status(call: &SecurityRequest) -> Outcome<Status> {
     })
 }
 
-/// The change that makes `new` the next authority.
+/// The change that makes `new` the current CA.
 fn add(access: &Access, new: &Authority, cross: Option<&[u8]>, key: &ClusterKey) -> Change {
     Change::AddAuthority(access::Authority {
         number: latest(access).map_or(0, |latest| latest.number) + 1,
@@ -131,15 +134,15 @@ fn wanted(call: &SecurityRequest) -> Outcome<Authority> {
     directory::new_authority(own.as_ref()).map_err(invalid)
 }
 
-/// While the cluster is being secured, a repeated call only makes another token, since the first
-/// answer may have been lost.
+/// Starts to secure the cluster. A repeated call only issues another token, because the first
+/// response may have been lost.
 pub(super) async fn enable(call: &SecurityRequest) -> Outcome<Issued> {
     let manager = &call.master.security;
     let access = &call.access;
     let (pin, mut changes) = match access.mode {
         Mode::Secure => return Err(conflict("This cluster is secure already.")),
         Mode::Securing if call.read::<api::NewAuthority>()?.own.is_some() => {
-            let why = "This cluster has an authority: replace it with `tepui authority rotate`.";
+            let why = "This cluster already has a CA: replace it with `tepui authority rotate`.";
             return Err(conflict(why));
         }
         Mode::Securing => (pin(access)?, Vec::new()),
@@ -177,7 +180,8 @@ pub(super) async fn enforce(call: &SecurityRequest) -> Outcome {
                     with a token. --force disconnects them: a framework without TLS then returns \
                     with its principal and secret.";
         refuse_unless_forced(call, &nodes, "These nodes have no identity yet", fix)?;
-        // Masters get their identities by themselves, but only while the cluster is being secured.
+        // Masters get their identities automatically, but only while the cluster is being secured.
+        // So even --force requires a majority to have one.
         let masters = nodes.iter().filter(|node| node.starts_with("master"));
         if masters.count() * 2 >= call.master.security.members().await?.len() {
             let why = "No majority of the masters has an identity yet. Start them, and try again.";
@@ -194,7 +198,7 @@ pub(super) async fn set_networks(call: &SecurityRequest) -> Outcome {
     let all = call.read::<api::Networks>()?.networks;
     if let Some(wrong) = all.iter().find(|one| networks::parse(one).is_none()) {
         let wrong = tepui_http::excerpt(wrong);
-        let why = format!("'{wrong}' is no network: write it like 10.0.1.0/24 or 10.0.1.7.");
+        let why = format!("'{wrong}' is not a network: write it like 10.0.1.0/24 or 10.0.1.7.");
         return Err(invalid(why));
     }
     let done = format!("Set the networks without TLS to [{}]", all.join(", "));
@@ -202,7 +206,8 @@ pub(super) async fn set_networks(call: &SecurityRequest) -> Outcome {
     call.change(changes, &done).await
 }
 
-/// The cluster key is replaced too: a master that was stolen has the former one.
+/// Rotates the CA. The cluster key is replaced too, because a compromised master has the previous
+/// key.
 pub(super) async fn rotate(call: &SecurityRequest) -> Outcome {
     let manager = &call.master.security;
     let access = &call.access;
@@ -210,7 +215,7 @@ pub(super) async fn rotate(call: &SecurityRequest) -> Outcome {
     let new = wanted(call)?;
     let is_same = |one: &access::Authority| Pin::of(&one.certificate.0) == Some(new.pin());
     if access.authorities.iter().any(is_same) {
-        let why = "The cluster has or had an authority with this key: use a new key.";
+        let why = "The cluster has or had a CA with this key: use a new key.";
         return Err(conflict(why));
     }
     // Hosts use only the first certificate with each subject in a chain.
@@ -219,29 +224,29 @@ pub(super) async fn rotate(call: &SecurityRequest) -> Outcome {
         |one: &access::Authority| certificates::subject(&one.certificate.0) == subject;
     if access.authorities.iter().any(has_same_subject) {
         return Err(conflict(
-            "The cluster has or had an authority with this subject: use a new one, for example \
-             with the year in its common name.",
+            "The cluster has or had a CA with this subject: use a new one, for example with the \
+             year in its common name.",
         ));
     }
     let cross = previous.cross_sign(&new).map_err(invalid)?;
     let more = |key: &ClusterKey| vec![add(access, &new, Some(&cross), key)];
     manager.replace_key(access.key, more).await?;
-    call.record("Began to replace the authority");
+    call.record("Started to rotate the CA");
     Ok(())
 }
 
 pub(super) async fn retire(call: &SecurityRequest) -> Outcome {
     let behind = behind(&call.access).map(|(id, host)| hosts::describe(id, host));
-    let fix = "Wait for them, or add --force: a host that returns then renews by itself.";
-    let problem = "These hosts have certificates of a former authority";
+    let fix = "Wait for them, or add --force: a host that returns then renews automatically.";
+    let problem = "These hosts have certificates from a previous CA";
     refuse_unless_forced(call, &behind.collect::<Vec<_>>(), problem, fix)?;
     call.master.security.retire(&call.access).await?;
-    call.record("Retired the former authorities");
+    call.record("Retired the previous CAs");
     Ok(())
 }
 
 impl AccessManager {
-    /// Stops trusting all but the latest authority of `access`.
+    /// Stops trusting all CAs except the current one of `access`.
     pub(super) async fn retire(&self, access: &Access) -> Result<(), Refusal> {
         let before = latest(access)?.number;
         let changes = vec![Change::RetireAuthorities { before }];

@@ -1,4 +1,4 @@
-//! What a master does by itself to bring the cluster to what [`Access`] says.
+//! The background work with which a master reconciles the cluster with the stored [`Access`].
 
 use super::routes::local_failure;
 use super::{AccessManager, authority, hosts, keys};
@@ -31,10 +31,10 @@ const NUDGE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause before the hosts that are still behind are nudged again.
 const NUDGE_PAUSE: Duration = Duration::from_secs(5);
 
-/// A change seals more secrets again only up to this size.
+/// The maximum total size of the secrets that one change reseals.
 const RESEAL_BYTES_MAX: usize = 256 << 10;
 
-/// The most renewals in one change.
+/// The maximum number of renewals in one change.
 const RENEWALS_MAX: usize = 4_096;
 
 /// Runs for as long as the master does.
@@ -65,7 +65,7 @@ pub async fn perform_duties(manager: AccessManager) {
     }
 }
 
-/// Gets this master the keys and the identity that it should have.
+/// Obtains the cluster keys and the identity that this master lacks.
 async fn sync_keys_and_identity(
     manager: &AccessManager,
     access: &Access,
@@ -110,7 +110,8 @@ async fn is_outdated(
 ) -> Result<bool, Refusal> {
     let members = manager.members().await?.into_iter();
     let members = members.map(|one| (one.id.0, one.address));
-    // Without a leader, a renewal is not recorded.
+    // A renewal without a leader is not recorded, so the registry may still list this host as
+    // behind.
     let is_behind = match own.name() {
         Ok(Name::Master { host, .. }) => authority::behind(access).any(|(id, _)| id.0 == host),
         _ => false,
@@ -121,11 +122,11 @@ async fn is_outdated(
         || !members.eq(own.masters.iter().cloned()))
 }
 
-/// A member joins without a token, while the cluster is being secured.
+/// Joins this master without a token, which is allowed while the cluster is being secured.
 async fn enrol(manager: &AccessManager, leader: &str) -> Result<(), Refusal> {
     let parts = &manager.parts;
     let joining = async {
-        // The thread that renews is about to install it.
+        // The identity is already stored, and the renewal thread is about to install it.
         if parts.directory.identity()?.is_some() {
             return Ok(());
         }
@@ -165,7 +166,7 @@ async fn lead(
         let founding = manager.parts.directory.founding().map_err(local_failure)?;
         return match founding {
             Some(founding) => manager.change(founding.changes).await,
-            // `access` may be from before this master led.
+            // Read the mode again, because `access` may date from before this master was elected.
             None if security::identity().is_some() && manager.access().mode == Mode::Open => {
                 Err(Refusal::Conflict(format!(
                     "This master has the identity of a secure cluster, but its log has no such \
@@ -178,13 +179,13 @@ async fn lead(
         };
     }
     store_renewals(manager).await?;
-    // This is first, so that a complete rotation has also replaced the cluster key.
+    // Reseal first, so that the cluster key is fully replaced by the time the rotation completes.
     reseal(manager, access).await?;
     if authority::is_rotating(access) {
         let behind: BTreeSet<_> = authority::behind(access).map(|(id, _)| id).collect();
         if behind.is_empty() {
             manager.retire(access).await?;
-            tracing::info!("all hosts have renewed, so the former authority is retired");
+            tracing::info!("all hosts have renewed, so the previous CA is retired");
         } else if nudging.as_ref().is_none_or(JoinHandle::is_finished) {
             let nudges = nudge_agents(manager.clone(), Some(behind));
             *nudging = Some(tokio::spawn(async {
@@ -207,7 +208,7 @@ async fn store_renewals(manager: &AccessManager) -> Result<(), Refusal> {
     manager.change(changes).await
 }
 
-/// Seals the secrets with the key in use that still have a former one.
+/// Reseals with the current key all secrets that are still sealed with a previous key.
 async fn reseal(manager: &AccessManager, access: &Access) -> Result<(), Refusal> {
     let mut changes = Vec::new();
     let mut bytes = 0;
@@ -220,7 +221,8 @@ async fn reseal(manager: &AccessManager, access: &Access) -> Result<(), Refusal>
         .collect();
     for (name, version, sealed) in outdated {
         let context = secret_context(name);
-        // A secret whose key is lost must not hold up the others. Its tasks report it.
+        // A secret whose key is lost must not block the others. The tasks that use it report the
+        // error.
         let Ok(value) = manager.unseal(&context, sealed) else {
             continue;
         };
@@ -246,8 +248,8 @@ pub(super) fn address(agent: &AgentInfo) -> String {
     }
 }
 
-/// Makes the agents of these hosts, or of all, renew. One that is missed notices when a master
-/// refuses it, or at its next check.
+/// Tells the agents on these hosts, or all agents, to renew. An agent that misses this notices when
+/// a master rejects it, or at its next check.
 pub(super) async fn nudge_agents(manager: AccessManager, hosts: Option<BTreeSet<HostId>>) {
     let agents = manager.parts.node.inspect(|node: &MasterNode| {
         let agents = node.registry().admitted().values();
@@ -268,7 +270,7 @@ pub(super) async fn nudge_agents(manager: AccessManager, hosts: Option<BTreeSet<
         }
         nudges.spawn(async move {
             let url = format!("https://{}{}", address(&agent), api::NUDGE);
-            // The answer is not read: that of a stolen agent may have no end.
+            // Do not read the response: a compromised agent could make it endless.
             drop(timeout(NUDGE_TIMEOUT, Expect::Host(host).follow(&url, Some(b"{}"))).await);
         });
     }

@@ -37,7 +37,7 @@ fn has_key(call: &SecurityRequest, digest: &[u8; 32]) -> bool {
     peer.is_some_and(|peer| peer.key == *digest)
 }
 
-/// One spelling for each IP address and DNS name.
+/// The canonical spelling of an IP address or a DNS name.
 fn canonical(name: &str) -> String {
     let name = name.trim_matches(['[', ']']).trim_end_matches('.');
     match name.parse::<IpAddr>() {
@@ -46,7 +46,8 @@ fn canonical(name: &str) -> String {
     }
 }
 
-/// The result is kept, since every host asks every half minute while a cluster is being secured.
+/// The names of all masters' hosts. The result is cached, because every host polls every half
+/// minute while a cluster is being secured.
 fn masters_names(manager: &AccessManager, access: &Access) -> Vec<String> {
     let mut cached = manager.masters_names.lock();
     if cached.0 != access.revision {
@@ -58,8 +59,9 @@ fn masters_names(manager: &AccessManager, access: &Access) -> Vec<String> {
     cached.1.clone()
 }
 
-/// The `wanted` names that the caller may have. curl and browsers trust a server by these alone,
-/// so only a caller that comes from a master's address gets that master's name.
+/// The subset of `wanted` that the caller's certificate may contain. curl and browsers trust a
+/// server by these names alone, so a master's name is granted only to a caller that connects from
+/// that master's address.
 async fn names(call: &SecurityRequest, wanted: &[String], is_master: bool) -> Outcome<Vec<String>> {
     let from = call.caller.address();
     let mut names = Vec::new();
@@ -144,12 +146,13 @@ async fn identity(
     })
 }
 
-/// Gives a leader without an identity a new one, and revokes the lost one. That happens after a
-/// rescue, when only the registry and the cluster key are left. Both together can sign anyway.
+/// Issues a new identity to a leader that has none, and revokes the lost one. This happens after a
+/// rescue, when only the registry and the cluster key are left. It grants nothing new: those two
+/// suffice to sign certificates.
 pub(super) async fn certify_leader(manager: &AccessManager) -> Result<(), Refusal> {
     let access = manager.access();
     let parts = &manager.parts;
-    // A mistyped directory has no cluster key, and must change nothing.
+    // Check for the cluster key first, so that a mistyped directory changes nothing.
     authority::signer(manager, &access)?;
     let key = parts
         .directory
@@ -217,7 +220,8 @@ async fn choose_master_id(
     }
 }
 
-/// The record of a host that is new, the token that admits it, and the lock on a master's number.
+/// Admits a new host. Returns its record, the token that admits it, and for a master the lock on
+/// its number.
 async fn admit<'a>(
     call: &'a SecurityRequest,
     join: &api::Join,
@@ -263,8 +267,8 @@ pub(super) async fn join(call: &SecurityRequest) -> Outcome<Joined> {
     let join: api::Join = call.read()?;
     let (key, digest) = public_key(&join.public_key)?;
     latest(&call.access)?;
-    // Public keys are no secret. Without this proof, a repeated join would give a master's keys to
-    // any caller.
+    // Public keys are not secret. Without proof of the private key, a repeated join would give a
+    // master's keys to any caller.
     let is_proved = has_key(call, &digest) && join.token.is_some();
     let is_enrolment =
         join.token.is_none() && call.caller.is_open() && call.access.mode == Mode::Securing;
@@ -278,7 +282,8 @@ pub(super) async fn join(call: &SecurityRequest) -> Outcome<Joined> {
         Some(host) => (host.clone(), None, None),
         None => admit(call, &join, &digest).await?,
     };
-    // The certificate is first, so that no token is used for a key that cannot be certified.
+    // Issue the certificate first, so that the token is not used up for a key that cannot be
+    // certified.
     let master = host.master;
     let name = name_of(id, host.master);
     let mut identity = issue(call, &name, &key, &host.names).await?;
@@ -299,8 +304,8 @@ pub(super) async fn join(call: &SecurityRequest) -> Outcome<Joined> {
     Ok(Joined { identity, keys })
 }
 
-/// The caller is identified by its key, so its certificate may be expired or of a retired
-/// authority.
+/// Renews a host's certificate. The caller is identified by its key, so its certificate may be
+/// expired or signed by a retired CA.
 pub(super) async fn renew(call: &SecurityRequest) -> Outcome<HostIdentity> {
     let (key, digest) = public_key(&call.read::<api::Renew>()?.public_key)?;
     if !has_key(call, &digest) {
@@ -308,7 +313,8 @@ pub(super) async fn renew(call: &SecurityRequest) -> Outcome<HostIdentity> {
     }
     let id = host_id(&digest);
     let host = joined_host(call, &digest)?;
-    // A master that has missed a rotation may be needed to elect a leader.
+    // A master that has missed a CA rotation may be needed to elect a leader, so it can renew
+    // without one.
     let peer = call.arrival.peer.as_ref();
     let is_locked_out = peer.is_some_and(|peer| peer.name.is_err())
         && host.is_some_and(|host| host.master.is_some());
@@ -340,13 +346,13 @@ pub(super) async fn certify(call: &SecurityRequest) -> Outcome<HostIdentity> {
     let caller = &call.caller;
     let action = Action::LeadSchedulers;
     let object = Object::scheduler(&instance.scheduler);
-    // An instance asks every few seconds, so only a refusal is audited.
+    // An instance polls every few seconds, so only refusals are audited.
     if !caller.may(action, &object) {
         let decided = caller.decide(action, &object);
         decided.map_err(|error| Declined::Forbidden(error.message))?;
     }
     let token_required =
-        || invalid("An instance needs a token, so that it can be revoked with that.");
+        || invalid("An instance requires a token, so that deleting the token revokes it.");
     let name = Name::Instance {
         token: caller.identity().token.ok_or_else(token_required)?.0,
         scheduler: instance.scheduler.clone(),
@@ -355,7 +361,7 @@ pub(super) async fn certify(call: &SecurityRequest) -> Outcome<HostIdentity> {
     issue(call, &name, &key, &instance.names).await
 }
 
-/// A host, for people.
+/// Describes a host for messages.
 pub(super) fn describe(id: HostId, host: &Host) -> String {
     let name = host.names.first().map_or("", String::as_str);
     match host.master {
@@ -392,7 +398,7 @@ pub(super) async fn revoke(call: &SecurityRequest) -> Outcome {
             tepui_http::excerpt(&wanted)
         ))));
     };
-    // A revoked master has no vote, and nothing can undo that.
+    // A revoked master permanently loses its vote, so the others must still form a majority.
     let members = call.master.security.members().await?;
     let remains_trusted = |one: &&tepui_core::model::MasterInfo| {
         let mut others = hosts.iter().filter(|(other, _)| **other != id);
@@ -401,8 +407,8 @@ pub(super) async fn revoke(call: &SecurityRequest) -> Outcome {
     let is_member = members.iter().any(|one| Some(one.id) == host.master);
     if is_member && members.iter().filter(remains_trusted).count() <= members.len() / 2 {
         return Err(conflict(
-            "Without this master, the others would be no majority. Add another master first, or \
-             remove this one with `tepui masters remove`.",
+            "Without this master, the others would not form a majority. Add another master \
+             first, or remove this one with `tepui masters remove`.",
         ));
     }
     let at = token::now();

@@ -1,4 +1,5 @@
-//! The cluster keys. They are in no log: masters push them to the addresses of the members.
+//! The cluster keys. They are never written to the log: masters push them directly to the other
+//! members.
 
 use super::AccessManager;
 use axum::http::{Request, StatusCode, header};
@@ -30,7 +31,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) struct Keyring {
     directory: Directory,
     loaded: Mutex<BTreeMap<u64, ClusterKey>>,
-    /// The next key. It is kept after a failure, so that attempts do not fill the directories.
+    /// The next key. It is reused after a failure, so that retries do not fill the directories with
+    /// keys.
     next: tokio::sync::Mutex<Option<ClusterKey>>,
 }
 
@@ -82,7 +84,7 @@ impl Keyring {
     /// Stores keys durably.
     pub(super) async fn store(&self, Keys { keys }: Keys) -> Result<(), Refusal> {
         if format::get().version() < wire::VERSION {
-            let why = "This master runs with the --wire_version of a former release.";
+            let why = "This master runs with the --wire_version of an earlier release.";
             return Err(Refusal::NotFound(why.into()));
         }
         let directory = self.directory.clone();
@@ -106,7 +108,8 @@ impl Keyring {
     }
 }
 
-/// Posts `body` to a member, if the server at its address proves as much as the mode demands.
+/// Posts `body` to a member, if the server at its address is authenticated as the current mode
+/// requires.
 async fn post(to: &MasterInfo, access: &Access, path: &str, body: Bytes) -> Option<StatusCode> {
     let wire = secure::connect(&to.address, &Expect::Master).await.ok()?;
     let is_member = match wire.server() {
@@ -148,8 +151,8 @@ impl AccessManager {
         Ok(all.join_all().await)
     }
 
-    /// Refuses the first change of [`Access`] unless every master can read it. Later ones need no
-    /// check: a master of a former release cannot follow that log any more.
+    /// Refuses the first change of [`Access`] unless every master can read it. Later changes need
+    /// no check: a master of an earlier release can no longer follow the log by then.
     pub(super) async fn check_releases(&self) -> Result<(), Refusal> {
         if self.access().revision > 0 {
             return Ok(());
@@ -161,8 +164,8 @@ impl AccessManager {
         for (master, status) in self.post_to_others(api::KEYS, &Keys::default()).await? {
             let why = match status {
                 Some(StatusCode::OK) => continue,
-                Some(_) => "runs a former release, which cannot store this. Upgrade all masters",
-                None => "does not answer, and may run a former release. Start or remove it",
+                Some(_) => "runs an earlier release, which cannot store this. Upgrade all masters",
+                None => "does not answer, and may run an earlier release. Start or remove it",
             };
             let id = master.id.0;
             let address = master.address;
@@ -172,8 +175,8 @@ impl AccessManager {
         Ok(())
     }
 
-    /// Makes a key that a majority has stored, and uses it instead of `former`. `more` has the
-    /// changes that are stored at the same time.
+    /// Generates a key, stores it on a majority of the masters, and uses it instead of `former`.
+    /// `more` returns further changes to store atomically with it.
     pub(super) async fn replace_key(
         &self,
         former: Option<u64>,
@@ -181,13 +184,14 @@ impl AccessManager {
     ) -> Result<(), Refusal> {
         let mut next = self.keyring.next.lock().await;
         self.check_releases().await?;
-        // The first key precedes the first secret and the authority. Such an agent can use neither.
+        // The first key precedes the first secret and the CA, and an agent of an earlier release
+        // can use neither.
         if former.is_none()
             && let Some(ip) = self.parts.connections.outdated_agent()
         {
             return Err(Refusal::Conflict(format!(
-                "An agent at {ip} runs a former release, which cannot use this. Upgrade all agents \
-                 first: `tepui agents` shows their versions."
+                "An agent at {ip} runs an earlier release, which cannot use this. Upgrade all \
+                 agents first: `tepui agents` shows their versions."
             )));
         }
         if self.access().key != former {
@@ -209,7 +213,7 @@ impl AccessManager {
                  others, and that they can write to their --security_dir."
             )));
         }
-        // From here on the key may be in use, and a later rotation must not take it again.
+        // From here on the key may be in use, so a later rotation must not reuse it.
         *next = None;
         let key = new.id();
         let mut changes = vec![Change::UseKey { former, key }];
@@ -223,7 +227,7 @@ impl AccessManager {
             Some(_) => Ok(()),
             None => self.replace_key(None, |_| Vec::new()).await,
         };
-        // Another request may have made the key at the same time.
+        // Ignore a failure if a concurrent request has created the key.
         match self.access().key {
             Some(id) => self.keyring.get(id),
             None => Err(made.err().unwrap_or_else(super::ending)),

@@ -1,5 +1,5 @@
-//! The masters as the authority of a secure cluster: they check credentials, issue certificates and
-//! tokens, and keep the cluster keys. What they store is [`Access`].
+//! The masters as the CA of a secure cluster: they check credentials, issue certificates and
+//! tokens, and keep the cluster keys. Their stored state is [`Access`].
 
 mod authenticator;
 mod authority;
@@ -36,7 +36,7 @@ use tokio::sync::watch;
 /// The releases that cannot read previous values of secrets.
 const WITHOUT_HISTORY: [&str; 2] = ["0.1.0", "0.2.0"];
 
-/// How long another master may take to name its release.
+/// How long another master may take to report its release.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// This master's replica of [`Access`], which handlers read without asking the node.
@@ -44,7 +44,8 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct Replica(Arc<watch::Sender<Access>>);
 
 impl Replica {
-    /// Called after every input of the node, so it compares before it clones.
+    /// Updates the replica. It is called after every input of the node, so it compares before it
+    /// clones.
     pub fn observe(&self, node: &MasterNode) {
         let access = node.registry().access();
         if self.0.borrow().revision != access.revision {
@@ -53,7 +54,7 @@ impl Replica {
     }
 }
 
-/// What a [`AccessManager`] is made of.
+/// The dependencies and settings of an [`AccessManager`].
 #[derive(Debug)]
 #[allow(missing_docs)]
 pub struct AccessManagerParts {
@@ -68,7 +69,7 @@ pub struct AccessManagerParts {
     pub me: MasterInfo,
     /// The names for this master's certificate.
     pub names: Vec<String>,
-    /// How long the certificates are valid that this master issues.
+    /// The lifetime of the certificates that this master issues.
     pub lifetime: Duration,
     /// How many previous values of a secret are kept.
     pub secret_history: u8,
@@ -81,9 +82,9 @@ pub struct AccessManager {
     keyring: Arc<Keyring>,
     authenticator: Arc<Authenticator>,
     gate: Gate,
-    /// The authority of each host whose renewal is not stored yet.
+    /// For each host whose renewal is not stored yet, the number of the CA that signed it.
     renewed: Arc<Mutex<BTreeMap<HostId, u64>>>,
-    /// The names of the masters' hosts, and the revision that they are of.
+    /// The cached names of the masters' hosts, and the revision from which they were read.
     masters_names: Arc<Mutex<(u64, Vec<String>)>>,
     /// Held from the choice of a new master's number until it is stored, because several masters
     /// may join at once.
@@ -91,11 +92,11 @@ pub struct AccessManager {
 }
 
 fn ending() -> Refusal {
-    Refusal::Busy(String::from("This master is ending. Try again."))
+    Refusal::Busy(String::from("This master is shutting down. Try again."))
 }
 
 impl AccessManager {
-    /// Starts nothing: see [`perform_duties`].
+    /// Creates the manager. The caller must also spawn [`perform_duties`].
     #[must_use]
     pub fn new(parts: AccessManagerParts) -> AccessManager {
         let keyring = Arc::new(Keyring::new(parts.directory.clone()));
@@ -111,13 +112,13 @@ impl AccessManager {
         }
     }
 
-    /// The state now. On a follower it may lag.
+    /// The current access state. On a follower it may lag.
     #[must_use]
     pub fn access(&self) -> Access {
         self.parts.replica.0.borrow().clone()
     }
 
-    /// The state now, and each change of it.
+    /// Subscribes to the access state.
     #[must_use]
     pub fn subscribe(&self) -> watch::Receiver<Access> {
         self.parts.replica.0.subscribe()
@@ -164,7 +165,7 @@ impl AccessManager {
         }
         self.check_releases().await?;
         let AccessManagerParts { node, requests, .. } = &*self.parts;
-        let busy = || Refusal::Busy(String::from("Too many requests wait. Try again."));
+        let busy = || Refusal::Busy(String::from("Too many requests are waiting. Try again."));
         let mut expected = requests.expect_answer().ok_or_else(busy)?;
         let id = expected.id;
         let request = Request::ChangeAccess(changes);
@@ -172,14 +173,14 @@ impl AccessManager {
             return Err(ending());
         }
         expected.answered().await.ok_or_else(ending)??;
-        // The node sends its answer before it updates the replica.
+        // The node responds before it updates the replica, so wait for one more turn of its loop.
         node.inspect(|_| ()).await.ok_or_else(ending)
     }
 
     /// Seals `value` with the cluster key. The first call in a cluster creates that key.
     ///
     /// # Errors
-    /// If this master lacks the key, or cannot make one.
+    /// If this master lacks the key, or cannot create one.
     pub async fn seal(&self, context: &str, value: &[u8]) -> Result<Sealed, Refusal> {
         Ok(self.key_in_use().await?.seal(context, value))
     }

@@ -24,7 +24,8 @@ use tepui_node::http::refusal::IntoAnswer;
 use tepui_node::http::reply::{Answered, json, method_not_allowed, text};
 use tepui_security::api;
 
-/// The longest body of an administrator, who may import many principals, and of other callers.
+/// The maximum body size for an administrator, who may import many principals. Other callers get
+/// the smaller limit below.
 const ADMIN_BYTES_MAX: usize = 1 << 20;
 const BODY_BYTES_MAX: usize = 16 << 10;
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -79,7 +80,7 @@ pub fn router(master: MasterHttp) -> Routes {
     router.with_state(master)
 }
 
-/// Why a request was not done.
+/// Why a request failed.
 #[derive(Debug)]
 pub(super) enum Declined {
     Refusal(Refusal),
@@ -112,7 +113,7 @@ pub(super) struct SecurityRequest {
     pub(super) master: MasterHttp,
     pub(super) caller: Caller,
     pub(super) arrival: Arrival,
-    /// The state when the request had arrived.
+    /// The access state when the request arrived.
     pub(super) access: Access,
     head: Parts,
     body: Bytes,
@@ -120,7 +121,7 @@ pub(super) struct SecurityRequest {
 
 impl SecurityRequest {
     pub(super) fn read<T: DeserializeOwned>(&self) -> Outcome<T> {
-        // The parser's own text may repeat a secret.
+        // Report only the position, because the parser's message may quote a secret.
         serde_json::from_slice(&self.body).map_err(|error| {
             let line = error.line();
             let column = error.column();
@@ -170,7 +171,8 @@ pub(crate) async fn json_body(
         return Err(text(StatusCode::UNSUPPORTED_MEDIA_TYPE, why));
     }
     let body = master.bodies.read_within(body, bytes_max, timeout).await?;
-    // A slow body must not carry the rights of an insecure cluster into a secure one.
+    // Check the mode again: a slow body must not carry the permissions of an insecure cluster into
+    // a secure one.
     if Caller::in_head(head).is_open() && master.security.gate.mode() == Mode::Secure {
         let why = "This cluster has become secure: use https and a token.";
         return Err(text(StatusCode::UNAUTHORIZED, why));
@@ -220,7 +222,7 @@ async fn answer(call: &SecurityRequest, path: &str, is_post: bool) -> Outcome<Re
         Ok(json(value, None))
     }
     let manager = &call.master.security;
-    // Until then the cluster would look open.
+    // Until the log is loaded, the cluster would appear to be insecure.
     if call.access.revision == 0 && security::identity().is_some() && path != api::KEYS {
         let why = "This master has not loaded the cluster's state yet. Try again.";
         return Err(Refusal::Busy(why.into()).into());

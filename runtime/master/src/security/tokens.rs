@@ -21,10 +21,11 @@ const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3_600);
 
 const TICKET_LIFETIME: Duration = Duration::from_secs(300);
 
-/// The note of links and sessions of the page.
-const WEB_UI_NOTE: &str = "login to the page";
+/// The note that marks login links and sessions of the web UI. It is stored and matched, so it must
+/// not change.
+const WEB_UI_NOTE: &str = "login to the page"; // words: allow
 
-/// Any principal can make links and sessions, so each keeps only the newest ones.
+/// Any principal can create links and sessions, so only this many of the newest are kept for each.
 const WEB_UI_TOKENS_MAX: usize = 64;
 
 /// The links and sessions of a principal, the newest first.
@@ -36,7 +37,7 @@ fn web_ui_tokens(access: &Access, name: &str) -> Vec<TokenId> {
 }
 
 impl AccessManager {
-    /// Adds a link or a session of the page, together with `changes`.
+    /// Adds a login link or a session of the web UI, together with `changes`.
     async fn add_web_ui_token(
         &self,
         grant: Grant,
@@ -74,7 +75,9 @@ impl AccessManager {
         let access = self.access();
         let stored = check_token(&access, &code).map_err(Refusal::Invalid)?;
         let Grant::Login(name) = &stored.grant else {
-            return Err(Refusal::Invalid("That is not the code of a link.".into()));
+            return Err(Refusal::Invalid(
+                "That is not the code of a login link.".into(),
+            ));
         };
         let id = code.id;
         let at = token::now();
@@ -84,10 +87,11 @@ impl AccessManager {
             .await
     }
 
-    /// A session of the page for a principal that has proved its name. It ends with `parent`.
+    /// Creates a web UI session for an authenticated principal. Deleting `parent` also deletes the
+    /// session.
     ///
     /// # Errors
-    /// If the principal or the parent is gone, or this master does not lead.
+    /// If the principal or the parent is gone, or this master is not the leader.
     pub async fn new_session(
         &self,
         principal: &str,
@@ -156,7 +160,7 @@ pub(super) async fn create(call: &SecurityRequest) -> Outcome<Issued> {
         ..Terms::new(grant, &new.note)
     };
     let (issued, add) = token::make(pin(&call.access)?, terms);
-    let done = format!("Made token {} for {whose}", issued.id);
+    let done = format!("Created token {} for {whose}", issued.id);
     call.change(vec![add], &done).await.map(|()| issued)
 }
 
@@ -177,7 +181,7 @@ pub(super) fn list(access: &Access) -> Vec<ListedToken> {
 pub(super) async fn delete(call: &SecurityRequest) -> Outcome {
     let text = call.read::<api::Id>()?.id;
     let id = text.parse().or(text.parse().map(|token: Token| token.id));
-    let id = id.map_err(|_| invalid("That is no id of a token: see `tepui token list`."))?;
+    let id = id.map_err(|_| invalid("Invalid token ID. Run `tepui token list` to see the IDs."))?;
     let done = format!("Deleted token {id}");
     call.change(vec![Change::DeleteToken { id }], &done).await
 }
@@ -202,10 +206,12 @@ pub(super) async fn ticket(call: &SecurityRequest) -> Outcome<Issued> {
     let server = Name::from_uri(&call.read::<api::Ticket>()?.server);
     let server =
         server.ok_or_else(|| invalid("The server must be named as its certificate is."))?;
-    // A ticket gets further tickets, so one for a password would outlast that password.
+    // A ticket can renew itself, so a ticket issued for a password would stay valid after the
+    // password changed.
     let token = call.caller.identity().token;
     let token = token.ok_or_else(|| invalid("Only a caller with a token gets a ticket."))?;
-    // Commands have no list of revocations, but send nothing to such a server without a ticket.
+    // Commands have no revocation list, but send nothing to a server without a ticket. So refuse
+    // tickets for revoked servers.
     match server {
         Name::Master { host, .. } | Name::Agent { host }
             if call.access.is_revoked(HostId(host)) =>
@@ -244,8 +250,8 @@ pub(crate) fn setting(access: &Access, new: api::SetPrincipal) -> Vec<Change> {
         password,
     } = new;
     let previous = access.principals.get(&name);
-    // The former password may have been stolen, so its sessions end. A session without a
-    // parent is not deleted with another one, so none is deleted twice.
+    // The previous password may have been stolen, so delete its sessions. Sessions without a parent
+    // are never deleted along with another token, so none is deleted twice.
     let mut ended = if password.is_some() {
         web_ui_tokens(access, &name)
     } else {

@@ -1,4 +1,4 @@
-//! Converts the applications of Marathon's API to those of the catalog.
+//! Converts the apps of Marathon's API to those of the catalog.
 
 use crate::catalog::{App, Catalog, Endpoint, Port, ServicePort, Task};
 use serde::{Deserialize, Deserializer};
@@ -175,7 +175,7 @@ impl Apps {
 
 impl Application {
     fn instances_min(&self) -> Option<u64> {
-        // Nothing wakes a suspended application.
+        // A suspended app is never woken by traffic.
         if self.shown.is_suspended {
             return None;
         }
@@ -205,15 +205,16 @@ impl ListedTask {
         state.map_or(self.started_at.is_some(), |state| state == "TASK_RUNNING")
     }
 
-    /// A task has no results before its first check, but also after a failover, and if an upgrade
-    /// has added the first check. The last two must not take it out of service.
+    /// Whether the task should receive traffic. It has no health results before its first check,
+    /// but also after a failover, and after a deployment added the app's first check. The last two
+    /// cases must not take it out of service.
     fn is_healthy(&self, app: &Application, was_healthy: bool) -> bool {
         let results = || self.health_check_results.iter().flatten();
         if results().any(|result| !result.alive && result.last_failure.is_some()) {
             return false;
         }
         let passed = results().filter(|result| result.alive).count();
-        // Versions are times in one format, so they compare as texts.
+        // Versions are timestamps in a single format, so they compare as strings.
         let is_older = self.version < app.last_config_change_at;
         passed >= app.shown.app.health_checks.len() || was_healthy || is_older
     }

@@ -2,7 +2,7 @@
 //! The same request carries the traffic.
 
 use crate::catalog::Catalog;
-use crate::source::client::{Server, promptly};
+use crate::source::client::{Server, with_probe_timeout};
 use crate::source::{Confirmations, Scheduler, Traffic};
 use hyper::StatusCode;
 use serde::Serialize;
@@ -11,7 +11,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// A registration ends after 30 seconds without a report.
+/// How often the registration is renewed. It expires after 30 seconds without a report.
 const RENEW: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_millis(200);
 
@@ -27,12 +27,12 @@ struct Report {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Confirmation {
     name: String,
-    /// All tasks and not only the latest, because a new leader needs them again.
+    /// All removed tasks, not only the latest, because a new leader needs them again.
     removed: Vec<String>,
 }
 
 impl Confirmation {
-    /// `loaded` is the catalog from which the load balancer's present configuration was made.
+    /// `loaded` is the catalog from which the load balancer's current configuration was rendered.
     pub fn new(name: &str, loaded: &Catalog) -> Confirmation {
         let removed = loaded.apps.iter().flat_map(|app| &app.draining);
         Confirmation {
@@ -55,13 +55,16 @@ pub async fn send_all(
         let current = all.borrow_and_update().clone();
         let current = current.map(|confirmation| Report {
             confirmation,
-            // It is sent only once: a repeated measurement would pass for a new one.
+            // Send the traffic only once: a repeated measurement would be mistaken for a new one.
             traffic: std::mem::take(&mut scheduler.traffic.lock()),
         });
         let mut pause = RENEW;
         if let Some(body) = current.and_then(|current| serde_json::to_string(&current).ok()) {
             let sent = client.send(server, "/v2/balancers", "application/json", Some(body));
-            match promptly(sent).await.map(|response| response.status) {
+            match with_probe_timeout(sent)
+                .await
+                .map(|response| response.status)
+            {
                 Ok(status) if status.is_success() => was_refused = false,
                 Ok(StatusCode::SERVICE_UNAVAILABLE) | Err(_) => pause = RETRY,
                 Ok(_) if was_refused => {}

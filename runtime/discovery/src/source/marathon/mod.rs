@@ -8,7 +8,7 @@ mod events;
 pub use apps::Apps;
 pub use confirm::Confirmation;
 
-use super::client::{Client, Server, chunk, promptly, successful};
+use super::client::{Client, Server, chunk, successful, with_probe_timeout};
 use super::{Confirmations, Scheduler, watch_leader};
 use crate::catalog::{Catalog, Endpoint};
 use apps::{AppList, OneApp};
@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 /// All applications are read this often, in case a change has no event.
 const REREAD: Duration = Duration::from_secs(30);
-/// The least time between two readings.
+/// The minimum time between two reads.
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// Follows `server` until the connection fails or the leader changes.
@@ -45,9 +45,9 @@ pub(crate) async fn read(
 }
 
 async fn leader(client: &Client, server: &Server) -> Result<Endpoint, String> {
-    let answer: Option<Value> = promptly(client.json(server, "/v2/leader")).await?;
+    let answer: Option<Value> = with_probe_timeout(client.json(server, "/v2/leader")).await?;
     let leader = answer.and_then(|answer| Endpoint::parse(answer["leader"].as_str()?));
-    leader.ok_or_else(|| String::from("it names no leader"))
+    leader.ok_or_else(|| String::from("it reports no leader"))
 }
 
 async fn subscribe(

@@ -126,7 +126,7 @@ impl Cluster {
     }
 
     fn add_task(&mut self, task: &v1::Task) -> Option<()> {
-        if !task.state.is_some_and(may_serve) {
+        if !task.state.is_some_and(is_live) {
             return None;
         }
         let entry = Entry::new(task)?;
@@ -141,7 +141,7 @@ impl Cluster {
         let state = update.state?;
         let task_id = status.task_id.as_ref()?.value.clone()?;
         let key = (update.framework_id?.value?, task_id);
-        if !may_serve(state) {
+        if !is_live(state) {
             return self.tasks.remove(&key).map(drop);
         }
         let Some(entry) = self.tasks.get_mut(&key) else {
@@ -188,7 +188,7 @@ impl Cluster {
 }
 
 /// Whether a task in this state runs or is about to.
-fn may_serve(state: TaskState) -> bool {
+fn is_live(state: TaskState) -> bool {
     matches!(
         state,
         TaskState::Staging | TaskState::Starting | TaskState::Running

@@ -5,7 +5,7 @@ mod task;
 
 pub use cluster::Cluster;
 
-use super::client::{ANSWER_BYTES_MAX, Client, Server, chunk, promptly, successful};
+use super::client::{ANSWER_BYTES_MAX, Client, Server, chunk, successful, with_probe_timeout};
 use super::watch_leader;
 use crate::catalog::{Catalog, Endpoint};
 use std::time::Duration;
@@ -33,9 +33,9 @@ pub(crate) async fn read(
 }
 
 async fn leader(client: &Client, server: &Server) -> Result<Endpoint, String> {
-    let response = promptly(client.send(server, "/master/redirect", "*/*", None)).await?;
+    let response = with_probe_timeout(client.send(server, "/master/redirect", "*/*", None)).await?;
     let leader = response.header("location").and_then(Endpoint::parse);
-    leader.ok_or_else(|| format!("it names no leader ({})", response.status))
+    leader.ok_or_else(|| format!("it reports no leader ({})", response.status))
 }
 
 async fn subscribe(

@@ -9,7 +9,7 @@ use tepui_workload::SERVICE_PORT_LABEL;
 const PORTS_MAX: usize = 128;
 
 pub(super) struct Entry {
-    /// Its `host` is filled in from the agent later.
+    /// The task. Its `host` is filled in from the agent later.
     pub task: Task,
     pub name: String,
     pub labels: BTreeMap<String, String>,
@@ -45,7 +45,7 @@ impl Entry {
         Some(entry)
     }
 
-    /// A status without health or without addresses changes neither.
+    /// Applies a status. Health and addresses stay unchanged if the status omits them.
     pub fn update(&mut self, status: &v1::TaskStatus) {
         self.task.is_healthy = status.healthy.unwrap_or(self.task.is_healthy);
         let containers = status.container_status.iter();

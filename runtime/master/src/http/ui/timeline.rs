@@ -382,10 +382,14 @@ fn sentence(event: &Event, cluster: &Cluster) -> Arc<str> {
     };
     let ids = event.framework_id.as_ref().zip(event.task_id.as_ref());
     let task = ids.and_then(|(framework, task)| cluster.tasks().get(framework, task));
+    // The text already contains the reason, unless the reason arrived late or an earlier
+    // release stored the event.
+    let task = if event.text.contains(": ") {
+        None
+    } else {
+        task
+    };
     let message = task
-        // The text already contains the reason, unless the reason arrived late or an earlier
-        // release stored the event.
-        .filter(|_| !event.text.contains(": "))
         .and_then(|task| task.explanation())
         .map(|status| &*status.message);
     let message = message.and_then(|message| message.lines().next());
