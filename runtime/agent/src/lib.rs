@@ -1,10 +1,10 @@
-//! The agent: the core's `AgentNode` and its executors on a real host.
+//! The agent: runs the core's `AgentNode` and its executors on a real host.
 //!
-//! - [`cli`]: the flags of `tepui agent`, and its start.
-//! - [`node`]: the ports that perform its effects, and the executor of command tasks.
-//! - [`http`]: Mesos' APIs for executors and operators, its classic pages, and files.
-//! - [`container`]: executors and tasks as processes, their sandboxes and their end. It uses the
-//!   packages beside this directory: `isolation`, `images` and `docker`.
+//! - [`cli`]: the flags and startup of `tepui agent`.
+//! - [`node`]: the ports that perform the node's effects, and the built-in executors.
+//! - [`http`]: Mesos' executor and operator APIs, its legacy endpoints, and sandbox files.
+//! - [`container`]: the processes and sandboxes of executors and tasks. It builds on the packages
+//!   `isolation`, `images` and `docker`.
 
 pub mod cli;
 pub mod container;

@@ -1,4 +1,4 @@
-//! What the threads of one driver share: its status, the calls to send and the callbacks to make.
+//! The state that a driver's threads share: its status, the queued calls and the queued callbacks.
 
 use crate::say;
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 /// How much each queue holds. Beyond it, a caller waits, or no more events are read.
 pub const QUEUE_BYTES_MAX: usize = 64 << 20;
 
-/// What an entry of a queue counts as, beside its content.
+/// The overhead that is counted for each queue entry, in addition to its content.
 const ENTRY_BYTES: usize = 128;
 
 /// How long `stop` waits for each earlier call to be sent. Many programs exit right after it.
@@ -44,7 +44,7 @@ pub enum Argument {
 }
 
 impl Argument {
-    /// A required field of an event, which the decoder has found.
+    /// An argument from a required field of an event, which the decoder has verified.
     pub fn of<M: Message>(class: &'static str, message: Option<&M>) -> Argument {
         Argument::Message(class, message.map(encode).unwrap_or_default())
     }
@@ -82,12 +82,12 @@ impl Callback {
     }
 }
 
-/// What a session has to do next.
+/// The next command for a session.
 #[derive(Debug)]
 pub enum Order {
     /// Send this encoded call.
     Send(Vec<u8>),
-    /// Hold no resources any more, but stay subscribed: `stop` may still remove the framework.
+    /// Release all offers, but stay subscribed, because `stop` may still remove the framework.
     Abort,
     Stop {
         tears_down: bool,
@@ -101,7 +101,7 @@ struct State {
     order_bytes: usize,
     callbacks: VecDeque<Callback>,
     callback_bytes: usize,
-    /// The thread of the callbacks, while it is in one.
+    /// The callback thread, while it is inside a callback.
     calling: Option<ThreadId>,
     has_session: bool,
     /// Whether the callback `error` has begun.
@@ -112,14 +112,14 @@ struct State {
 #[derive(Debug, Default)]
 pub struct Driver {
     state: Mutex<State>,
-    /// Wakes the threads that wait for the status or for room.
+    /// Wakes the threads that wait for a status change or for queue space.
     changed: Condvar,
     called_back: Condvar,
     ordered: Notify,
     emptied: Notify,
 }
 
-/// For the native methods. Their results are those of libmesos.
+/// The methods behind the JNI calls. Their results match those of libmesos.
 impl Driver {
     /// Marks the driver as running. The error has the status of one that was started before.
     pub fn begin(&self) -> Result<(), Status> {
@@ -131,7 +131,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Runs a session on a thread of its own. Its error aborts the driver.
+    /// Runs a session on its own thread. Its error aborts the driver.
     pub(crate) fn run(
         self: &Arc<Self>,
         session: impl AsyncFnOnce(&Driver) -> Result<(), String> + Send + 'static,
@@ -146,11 +146,11 @@ impl Driver {
                     .build()
                     .map_err(|error| format!("cannot start: {error}"))?;
                 let result = runtime.block_on(session(&driver));
-                // A search for a host's name cannot be cancelled.
+                // Do not wait for blocking tasks: a DNS lookup cannot be cancelled.
                 runtime.shutdown_background();
                 result
             }));
-            driver.end_session(ran.unwrap_or_else(|_| Err("a bug has ended the driver".into())));
+            driver.end_session(ran.unwrap_or_else(|_| Err("a bug has stopped the driver".into())));
         };
         self.state.lock().has_session = true;
         if let Err(error) = thread::Builder::new()
@@ -185,7 +185,7 @@ impl Driver {
         self.send_now(call)
     }
 
-    /// Queues a call without waiting. The session itself must never wait for room.
+    /// Queues a call without waiting. The session itself must never wait for queue space.
     pub fn send_now(&self, call: Vec<u8>) -> Status {
         let mut state = self.state.lock();
         if state.status == Status::Running && state.has_session {
@@ -246,7 +246,8 @@ impl Driver {
         }
     }
 
-    /// Ends the running. Earlier calls are still sent, but no callback is made any more.
+    /// Leaves the running state. Calls that are already queued are still sent, but no more
+    /// callbacks run.
     fn leave(&self, state: &mut State, status: Status, order: Order) {
         (state.status, state.callbacks, state.callback_bytes) = (status, VecDeque::new(), 0);
         state.orders.push_back(order);
@@ -293,15 +294,15 @@ impl Driver {
     }
 }
 
-/// For the sessions. All that waits can be cancelled.
+/// The methods that sessions use. All waits can be cancelled.
 impl Driver {
     pub fn call_back(&self, callback: Callback) {
         let mut state = self.state.lock();
         if state.status != Status::Running {
             return;
         }
-        // Only the driver's own answers to calls can exceed the limit. To wait here could be a
-        // deadlock with a callback that sends.
+        // Only callbacks that the driver generates itself can exceed the limit. Waiting here could
+        // deadlock with a callback that sends a call.
         let callback = match state.callback_bytes > 8 * QUEUE_BYTES_MAX {
             true if state
                 .callbacks
@@ -325,7 +326,7 @@ impl Driver {
         self.call_back(Callback::error(why));
     }
 
-    /// Waits until there is room for more callbacks.
+    /// Waits until the callback queue has space.
     pub async fn room(&self) {
         while self.state.lock().callback_bytes > QUEUE_BYTES_MAX {
             self.emptied.notified().await;

@@ -14,7 +14,7 @@ use tepui_mesos_v1::v1::executor::{Call, Event, call, event};
 use tepui_mesos_v1::v1::task_status::{Reason, Source};
 use tepui_mesos_v1::v1::{AgentId, ExecutorId, FrameworkId, TaskInfo, TaskState, TaskStatus};
 
-/// How often an agent that is restarting is asked.
+/// How often to retry connecting to a restarting agent.
 const RETRY: Duration = Duration::from_millis(100);
 
 /// Mesos' defaults for the variables of these names.
@@ -52,11 +52,11 @@ pub fn message(data: Vec<u8>) -> Call {
     }
 }
 
-/// What the agent has not confirmed, and gets again with the next subscription.
+/// The updates and tasks that the agent has not acknowledged. The next subscription resends them.
 #[derive(Default)]
 struct Unconfirmed {
     tasks: Vec<TaskInfo>,
-    /// With their lengths.
+    /// The unacknowledged updates, each with its encoded length.
     updates: VecDeque<(TaskStatus, usize)>,
     update_bytes: usize,
 }
@@ -65,7 +65,11 @@ impl Unconfirmed {
     fn keep(&mut self, status: TaskStatus) {
         // The agent has received the earlier ones, so they would only be needed after its crash.
         while self.update_bytes > QUEUE_BYTES_MAX {
-            self.update_bytes -= self.updates.pop_front().expect("the bytes are theirs").1;
+            self.update_bytes -= self
+                .updates
+                .pop_front()
+                .expect("the byte count covers only queued updates")
+                .1;
         }
         let bytes = encode(&status).len();
         self.update_bytes += bytes;
@@ -85,7 +89,7 @@ impl Unconfirmed {
 
 pub struct Session {
     endpoint: Endpoint,
-    /// Has the ids that every call needs.
+    /// A template call with the IDs that every call requires.
     blank: Call,
     agent_id: Option<String>,
     /// How long to wait for an agent that restarts.
@@ -302,14 +306,16 @@ impl Session {
         Ok(uuid.to_vec())
     }
 
-    /// Asks the user to end, and ends the process group after the grace period, as libmesos does.
+    /// Calls the executor's `shutdown`, and kills the process group after the grace period, as
+    /// libmesos does.
     fn shut_down(&self, driver: &Driver) {
         if self.is_shutting_down.replace(true) {
             return;
         }
         driver.call_back(Callback::new("shutdown", Vec::new()));
         let grace = self.grace;
-        // With this variable, the executor shares its process with other things.
+        // `MESOS_LOCAL` means that the executor shares its process with other components, so do not
+        // kill it.
         if variable("MESOS_LOCAL").is_none() && driver.status() == Status::Running {
             std::thread::spawn(move || {
                 std::thread::sleep(grace);

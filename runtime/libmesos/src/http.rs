@@ -24,7 +24,8 @@ const ANSWER_BYTES_MAX: usize = 1 << 20;
 /// How much of a refusal is shown.
 const REFUSAL_CHARACTERS_MAX: usize = 1_000;
 
-/// How long a connection stays unused. Servers close one after 30 s, maybe just as it is used.
+/// How long to keep an idle connection. Servers close it after 30 s, which could race with a
+/// request.
 pub const IDLE: Duration = Duration::from_secs(2);
 
 /// Fails with `TimedOut` if the server takes longer than `limit`.
@@ -36,7 +37,7 @@ pub async fn within<T>(
     tokio::time::timeout(limit, work).await.map_err(late)?
 }
 
-/// A server's API, and what every request to it has.
+/// A server's API endpoint, and the settings that all requests to it share.
 #[derive(Clone)]
 pub struct Endpoint {
     pub address: String,
@@ -45,7 +46,7 @@ pub struct Endpoint {
     pub headers: HeaderMap,
 }
 
-/// Sends one request after the other, over one connection as long as that lasts.
+/// Sends requests one at a time, reusing the connection while it stays open.
 pub struct Client {
     pub endpoint: Endpoint,
     link: Option<Link>,
@@ -59,7 +60,7 @@ impl Client {
         }
     }
 
-    /// Posts a call, and returns the answer before its body is read.
+    /// Posts a call, and returns the response before its body is read.
     pub async fn open(&mut self, call: Bytes) -> io::Result<Response<Incoming>> {
         let mut headers = self.endpoint.headers.clone();
         for name in [CONTENT_TYPE, ACCEPT] {
@@ -129,7 +130,7 @@ impl Client {
     }
 }
 
-/// The start of an answer's body.
+/// The start of a response's body.
 pub async fn text(response: Response<Incoming>) -> io::Result<String> {
     let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect();
     let body = body.await.map_err(io::Error::other)?.to_bytes();

@@ -1,5 +1,5 @@
-//! The directories of the host that a container mounts. Docker follows links in their paths, also
-//! those that a task has left there.
+//! The directories of the host that a container mounts. Docker follows links in their paths,
+//! including those that a task has left there.
 
 use crate::container::Directory;
 use crate::error::Error;
@@ -30,7 +30,8 @@ pub(crate) fn open(directory: &Directory) -> Result<OwnedFd, Error> {
 fn walk(directory: &Directory) -> Result<OwnedFd, Errno> {
     let flags = OFlags::PATH | OFlags::CLOEXEC;
     let root = openat(CWD, &directory.root, flags, Mode::empty())?;
-    // New directories are like the root, so that a task can write to those in its sandbox.
+    // New directories get the root's owner and mode, so that a task can write to those in its
+    // sandbox.
     let like = fstat(&root)?;
     let mut current: OwnedFd = root;
     for part in directory.below.components() {
@@ -62,8 +63,8 @@ fn create(around: &OwnedFd, name: &OsStr, like: &Stat) -> Result<OwnedFd, Errno>
     Ok(made)
 }
 
-/// A task can rename another directory to the name of the new one. That must keep its owner and
-/// mode.
+/// Checks that the directory is the one just created. A task could rename another directory to that
+/// name, whose owner and mode must not be changed.
 fn require_new(directory: &OwnedFd) -> Result<(), Errno> {
     let is_own = fstat(directory)?.st_uid == rustix::process::geteuid().as_raw();
     // Every directory has `.` and `..`.

@@ -9,7 +9,8 @@ use bollard::models::{ContainerInspectResponse, ContainerStateStatusEnum};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// The pauses between two questions. The engine usually has the status after a few milliseconds.
+/// The bounds of the polling interval. The engine usually has the exit status after a few
+/// milliseconds.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
@@ -52,7 +53,7 @@ impl End {
         }
     }
 
-    /// The end that the engine reports, unless the engine may have made up the status.
+    /// The result that the engine reports, unless its exit status may be fabricated.
     async fn confirmed(
         engine: &Engine,
         state: &State,
@@ -87,7 +88,7 @@ impl End {
 
     fn new(inspected: &ContainerInspectResponse, memory_max_bytes: Option<u64>) -> End {
         let state = inspected.state.clone().unwrap_or_default();
-        // Its exit code is 0, as if it had succeeded.
+        // A container that never started has exit code 0, which would look like success.
         if state.status == Some(ContainerStateStatusEnum::CREATED) {
             return End::unknown("it was never started");
         }

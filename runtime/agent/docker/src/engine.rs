@@ -1,5 +1,5 @@
-//! The connection to the engine. A hanging engine must not hold up anything else, so every request
-//! has a time limit, and only a few are under way at once.
+//! The connection to Docker Engine. A hung engine must not block anything else, so every request
+//! has a timeout, and the number of concurrent requests is limited.
 
 use crate::error::Error;
 use crate::health::{self, Health};
@@ -18,24 +18,26 @@ use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
-/// The most requests that are under way at once. Others wait, which counts as their time.
+/// The maximum number of concurrent requests. Time spent waiting for a slot counts towards a
+/// request's timeout.
 const REQUESTS_MAX: usize = 64;
 
-/// The most images that are pulled at once.
+/// The maximum number of images that are pulled at once.
 const PULLS_MAX: usize = 4;
 
 /// How long the agent waits for the engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timeouts {
-    /// For the answer to a short request, such as one for a container's state.
+    /// The timeout of a short request, such as inspecting a container.
     pub request: Duration,
-    /// For a container's start, which includes its network and volumes.
+    /// The timeout for starting a container, including its network and volumes.
     pub start: Duration,
-    /// For any progress of a pull.
+    /// How long a pull may make no progress.
     pub pull: Duration,
-    /// For the exit status and the last output of a container whose process has ended.
+    /// How long to wait for the exit status and last output of a container whose process has
+    /// exited.
     pub end: Duration,
-    /// Between two checks of the engine's health.
+    /// The interval between health checks of the engine.
     pub health: Duration,
 }
 
@@ -72,7 +74,7 @@ struct Shared {
     pulls: Semaphore,
     health: watch::Receiver<Health>,
     idle_connection: PresentConnection,
-    /// Requests a health check before it is due.
+    /// Triggers an immediate health check.
     recheck: Arc<Notify>,
     /// Checks the engine's health, and keeps an idle connection to it open.
     watcher: OnceLock<AbortHandle>,
@@ -98,7 +100,7 @@ impl Engine {
         Engine::connect_with(socket, owner, Timeouts::default())
     }
 
-    /// As [`Engine::connect`], with other time limits.
+    /// Like [`Engine::connect`], with other time limits.
     ///
     /// # Panics
     /// Outside of a tokio runtime.
@@ -136,7 +138,7 @@ impl Engine {
         self.shared.health.borrow().is_ok()
     }
 
-    /// The engine's health, with the reason if it does not answer. The receiver sees each change.
+    /// The engine's health, with the reason if it does not respond. The receiver sees each change.
     #[must_use]
     pub fn health(&self) -> watch::Receiver<Health> {
         self.shared.health.clone()
@@ -166,9 +168,10 @@ impl Engine {
         &self.shared.pulls
     }
 
-    /// Connects anew and agrees on a version. The engine may have been replaced by another one.
+    /// Reconnects and negotiates the API version, because the engine may have been replaced.
     pub(crate) async fn negotiate(&self) -> Result<Docker, ClientError> {
-        // The limits are here, not in the client, which has only one for all requests.
+        // Timeouts are applied per request here, because the client library has only one for all
+        // requests.
         let unlimited = u64::from(u32::MAX);
         let socket = self.shared.socket.to_string_lossy();
         let client = Docker::connect_with_unix(&socket, unlimited, API_DEFAULT_VERSION)?;
@@ -232,8 +235,8 @@ impl Engine {
         .await
     }
 
-    /// Ends a container, if it runs, and removes it with its unnamed volumes. No error if there is
-    /// none.
+    /// Kills a container if it is running, and removes it with its anonymous volumes. Succeeds if
+    /// the container does not exist.
     pub(crate) async fn remove_named(&self, name: &str) -> Result<(), Error> {
         let options = RemoveContainerOptions {
             v: true,
@@ -246,15 +249,15 @@ impl Engine {
             async |client| client.remove_container(name, Some(options)).await,
         );
         match removed.await {
-            // It is gone, or another request removes it already.
+            // The container is gone, or another request is already removing it.
             Err(error) if error.is_missing() || error.is_conflict() => Ok(()),
             removed => removed,
         }
     }
 }
 
-/// Puts the agreed version before a request's path, which the client library fails to do. Without
-/// it, an engine answers in its newest version.
+/// Prefixes a request's path with the negotiated API version, which the client library fails to do.
+/// Without it, the engine responds in its newest version.
 fn with_version(mut request: BollardRequest, version: ClientVersion) -> BollardRequest {
     let uri = request.uri();
     let prefix = format!("/v{version}");

@@ -9,7 +9,7 @@ const MESSAGE_CHARS_MAX: usize = 2_000;
 /// Why something could not be done with a container or an image.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The engine cannot be reached, or its answer is no valid one. A later attempt may succeed.
+    /// The engine is unreachable, or its response is invalid. A later attempt may succeed.
     #[error("cannot {action}: {reason}")]
     Unavailable {
         /// What was tried.
@@ -30,17 +30,17 @@ pub enum Error {
     Refused {
         /// What was tried.
         action: &'static str,
-        /// The HTTP status of the answer, 500 if it came later.
+        /// The HTTP status, or 500 if the error arrived in the middle of a stream.
         status: u16,
         /// The engine's message.
         reason: String,
     },
-    /// The agent's own host refused something.
+    /// An operation on the agent's host failed.
     #[error("cannot {action}: {reason}")]
     Host {
         /// What was tried.
         action: &'static str,
-        /// The path concerned, and what the host answered.
+        /// The path, and the operating system's error.
         reason: String,
     },
 }
@@ -49,8 +49,8 @@ impl Error {
     /// Converts an error of the client.
     pub(crate) fn new(action: &'static str, error: &ClientError) -> Error {
         match error {
-            // The engine was replaced by one that lacks the agreed version. This error starts a
-            // check of its health, which agrees on another.
+            // The engine was replaced by one that lacks the negotiated version. This error triggers
+            // a health check, which renegotiates.
             ClientError::DockerResponseServerError {
                 status_code: 400,
                 message,
@@ -85,7 +85,7 @@ impl Error {
         matches!(self, Error::Refused { status: 404, .. })
     }
 
-    /// Whether the engine refused because of the container's present state.
+    /// Whether the engine rejected the request because of the container's current state.
     pub(crate) fn is_conflict(&self) -> bool {
         matches!(self, Error::Refused { status: 409, .. })
     }

@@ -16,14 +16,14 @@ const ACTION: &str = "run a program in a container";
 /// How much output is kept.
 const OUTPUT_BYTES_MAX: usize = 64 << 10;
 
-/// How often the agent requests the status of a program whose output has ended, and the pause.
+/// How many times, and at what interval, to poll the status of a program whose output has closed.
 const INSPECTIONS_MAX: usize = 50;
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// A program to run in a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Program {
-    /// Its path or name, and its arguments.
+    /// The program's path or name, followed by its arguments.
     pub command: Vec<String>,
     /// `NAME=VALUE`, in addition to the container's environment.
     pub variables: Vec<String>,
@@ -31,18 +31,18 @@ pub struct Program {
     pub user: Option<String>,
 }
 
-/// A program that has ended.
+/// A program that has exited.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Executed {
     /// The exit code, or 128 + signal.
     pub status: i32,
-    /// The first 64 KiB of the program's output, of both kinds.
+    /// The first 64 KiB of the program's combined stdout and stderr.
     pub output: Vec<u8>,
 }
 
 impl Running {
-    /// Runs a program in the container, with the container's environment and user, and waits for
-    /// its end. For a shell command, `command` is `/bin/sh`, `-c` and the text.
+    /// Runs a program in the container, with the container's environment and user, and waits for it
+    /// to exit. For a shell command, `command` is `/bin/sh`, `-c` and the text.
     ///
     /// # Errors
     /// When the program cannot be started, or has not ended after `limit`. It is then killed, with
@@ -55,10 +55,10 @@ impl Running {
         self.exec_as(program, limit).await
     }
 
-    /// As [`Running::exec`], with more variables or another user.
+    /// Like [`Running::exec`], with more variables or another user.
     ///
     /// # Errors
-    /// As [`Running::exec`].
+    /// As for [`Running::exec`].
     pub async fn exec_as(&self, program: Program, limit: Duration) -> Result<Executed, Error> {
         let id = self.create_program(program, ExecConfig::default()).await?;
         match timeout(limit, finish(&self.engine, &id)).await {
@@ -93,7 +93,7 @@ impl Running {
         Ok(created.await?.id)
     }
 
-    /// The engine cannot kill single programs of a container.
+    /// Kills a program directly, because the engine cannot kill individual programs in a container.
     async fn kill_program(&self, id: &str) {
         for _ in 0..INSPECTIONS_MAX {
             let Ok(state) = inspect(&self.engine, id).await else {
@@ -114,7 +114,7 @@ impl Running {
     }
 }
 
-/// Starts a program that was created, and waits for its end.
+/// Starts a program that was created, and waits for it to exit.
 async fn finish(engine: &Engine, id: &str) -> Result<Executed, Error> {
     let started = engine.call(ACTION, async |client| {
         client.start_exec(id, None::<StartExecOptions>).await

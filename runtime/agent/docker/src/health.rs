@@ -1,4 +1,4 @@
-//! Whether the engine answers.
+//! Whether the engine responds.
 
 use crate::container::LABEL_AGENT;
 use crate::engine::Engine;
@@ -10,11 +10,11 @@ use std::sync::Arc;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
-/// `Err` with the reason if the engine does not answer.
+/// `Err` with the reason if the engine does not respond.
 pub type Health = Result<(), String>;
 
-/// Checks the engine until `upgrade` returns none: at regular intervals, and at once when a request
-/// fails.
+/// Checks the engine periodically, and immediately after a failed request, until `upgrade` returns
+/// `None`.
 pub(crate) async fn watch(
     upgrade: impl Fn() -> Option<Engine>,
     report: watch::Sender<Health>,
@@ -23,7 +23,7 @@ pub(crate) async fn watch(
     while let Some(engine) = upgrade() {
         let health = check(&engine).await;
         let interval = engine.timeouts().health;
-        // This task ends with the last of the caller's handles.
+        // Drop the handle, so that this task stops when the caller drops its last one.
         drop(engine);
         report.send_if_modified(|last| {
             let changed = *last != health;

@@ -1,4 +1,4 @@
-//! What the engine is, and what it lacks.
+//! The engine's version and missing features.
 
 use crate::engine::Engine;
 use crate::error::Error;
@@ -80,7 +80,7 @@ fn warnings(info: &SystemInfo) -> Vec<String> {
     let mut warnings = Vec::new();
     if info.live_restore_enabled != Some(true) {
         warnings.push(String::from(
-            "Docker ends all containers when it restarts: set \"live-restore\": true in \
+            "Docker stops all containers when it restarts: set \"live-restore\": true in \
              /etc/docker/daemon.json",
         ));
     }

@@ -4,10 +4,11 @@
 use crate::engine::Engine;
 use bollard::models::ContainerCreateBody;
 
-/// With `false`, the program is process 1. With `true`, it runs below an init.
+/// The variable that selects an init. With `false`, the program is process 1. With `true`, it runs
+/// under an init.
 pub const INIT_VARIABLE: &str = "TEPUI_INIT";
 
-/// The paths of s6-overlay, systemd and other init systems, which end unless they are process 1.
+/// The paths of s6-overlay, systemd and other init systems, which exit unless they are process 1.
 const INIT_SYSTEMS: [&str; 7] = [
     "/init",
     "/s6-init",
@@ -18,8 +19,8 @@ const INIT_SYSTEMS: [&str; 7] = [
     "/usr/lib/systemd/systemd",
 ];
 
-/// Whether a program must be process 1. `command` begins with its path. Of `variables` with the
-/// same name, the last one counts.
+/// Whether a program must be process 1. `command` starts with its path. If a variable is set more
+/// than once, the last value wins.
 pub fn is_process_1<'a>(
     command: &[&str],
     variables: impl Iterator<Item = (&'a str, &'a str)>,

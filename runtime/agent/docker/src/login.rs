@@ -6,12 +6,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use tepui_images::{Credentials, Login, Reference};
 
-/// The logins for a pull: those of the agent's operator, and those that a task has brought.
+/// The registry credentials for a pull: the operator's, and those that the task supplied.
 #[derive(Clone, Debug, Default)]
 pub struct Logins {
     /// The agent's logins when it started.
     of_agent: Credentials,
-    /// Where they are read again for each pull, because some expire within hours.
+    /// The file to reread for each pull, because some credentials expire within hours.
     file: Option<PathBuf>,
     of_task: Option<Credentials>,
 }
@@ -51,14 +51,14 @@ impl Logins {
         })
     }
 
-    /// Reads the text of the operator's `config.json` or `.dockercfg`. Its credential helpers are
-    /// used.
+    /// Parses the contents of the operator's `config.json` or `.dockercfg`. Its credential helpers
+    /// are used.
     ///
     /// # Errors
-    /// When the text is no such file, or has a login that cannot be decoded.
+    /// If the format is invalid, or a login cannot be decoded.
     pub fn parse(text: &[u8]) -> Result<Logins, LoginError> {
         let of_agent = Credentials::parse_trusted(text)?;
-        // `Credentials` takes an unreadable `.dockercfg` for a config.json without logins.
+        // `Credentials` would accept a malformed `.dockercfg` as a config.json without logins.
         let value: serde_json::Value = serde_json::from_slice(text).unwrap_or_default();
         let mut entries = value.as_object().into_iter().flat_map(|all| all.values());
         if entries.any(|entry| entry.get("auth").is_some_and(|auth| !auth.is_string())) {
@@ -70,7 +70,7 @@ impl Logins {
         })
     }
 
-    /// The same logins, with those of a task before them.
+    /// Returns these logins plus a task's, which are tried first.
     #[must_use]
     pub fn with_task(&self, of_task: Option<Credentials>) -> Logins {
         Logins {
@@ -84,8 +84,8 @@ impl Logins {
         for_engine(self.of_task.as_ref()?.stored(&image.parse().ok()?)?)
     }
 
-    /// The agent's present login for an image. If the file or a helper fails, this is the login
-    /// that the file had at the start, with the error: public images need none.
+    /// The agent's current login for an image. If the file or a helper fails, returns the login
+    /// from startup together with the error, because public images need no login.
     pub(crate) async fn of_agent(
         &self,
         image: &str,

@@ -1,13 +1,13 @@
-//! Gives the engine paths that no task can change.
+//! Gives the engine volume paths that no task can tamper with.
 //!
-//! The engine mounts a volume by its path, as root, and follows links. A task that can write to a
-//! directory on that path could put a link there at the right moment. So the agent opens the volume
-//! without following links, and mounts what it has opened in a directory of its own: it *pins* the
-//! volume. The engine gets that path.
+//! The engine mounts a volume by path, as root, and follows symlinks. A task that can write to a
+//! directory on that path could swap in a symlink at the right moment. So the agent opens the
+//! volume without following symlinks, and bind-mounts the open directory in a private place: it
+//! *pins* the volume. The engine gets the pinned path.
 //!
-//! The directory is a file system in memory, and also has the files of secrets. If the engine
-//! cannot see it, the paths do not exist and the start fails. A container that has started has
-//! mounts of its own, so the directory is removed then.
+//! The pins are in a tmpfs, which also holds secret files. If the engine cannot see it, the paths
+//! do not exist and the start fails. A running container has its own mounts, so the pins are
+//! removed once it has started.
 
 use crate::container::Source;
 use crate::directories;
@@ -27,7 +27,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::thread;
 
-/// The ending of a directory with pins, which is beside the container's record.
+/// The extension of a pin directory, which is next to the container's record.
 const ENDING: &str = "pins";
 
 /// The pins of a container that is being started.
@@ -38,7 +38,7 @@ pub(crate) struct Pins {
 
 /// What a pin shows.
 enum Pin<'a> {
-    /// An open file or directory, as a mount that has no place yet.
+    /// An open file or directory, as a detached mount.
     Mount(OwnedFd),
     Secret(&'a [u8]),
 }
@@ -54,7 +54,7 @@ impl Pins {
     }
 
     /// Returns the path for the engine of each source. `engine` is the engine's pid, if it is
-    /// known. Blocks. Call [`Pins::remove`] afterwards, also after an error.
+    /// known. Blocks. Call [`Pins::remove`] afterwards, even after an error.
     ///
     /// # Errors
     /// When a path has a link in it, or this process may not mount.
@@ -70,10 +70,10 @@ impl Pins {
                 Source::Secret(value) => Pin::Secret(value),
                 Source::Directory(directory) => {
                     let opened = directories::open(directory)?;
-                    // An agent that is not root cannot mount. It has nothing to protect either:
-                    // its tasks have its user, and so can use the engine themselves.
+                    // An agent that is not root cannot mount. Nor does it need to: its tasks run as
+                    // its user, and can use the engine directly.
                     if directory.is_root() || !geteuid().is_root() {
-                        // Without a slash at the end: it may be a file.
+                        // Avoid a trailing slash, because the path may be a file.
                         paths.push(directory.root.join(&directory.below).components().collect());
                         continue;
                     }
@@ -85,7 +85,8 @@ impl Pins {
             pins.push((path, pin));
         }
         if !pins.is_empty() {
-            // The thread cannot be used for anything else once it has the engine's mounts.
+            // Use a dedicated thread, because it cannot be reused after entering the engine's mount
+            // namespace.
             let attached = thread::scope(|scope| {
                 let attach = || self.attach(&pins, engine);
                 let ended = thread::Builder::new().spawn_scoped(scope, attach)?.join();
@@ -105,7 +106,7 @@ impl Pins {
             match pin {
                 Pin::Secret(value) => {
                     fs::write(path, value)?;
-                    // For whichever user the image has. Users of the host cannot enter the
+                    // Make the file readable for any user in the image. Host users cannot enter the
                     // directory.
                     fs::set_permissions(path, Permissions::from_mode(0o444))?;
                 }
@@ -137,7 +138,8 @@ impl Pins {
             result => result,
         };
         for pin in fs::read_dir(&self.directory)? {
-            // Otherwise the disks that are mounted within a volume would be unmounted on the host.
+            // Without private propagation, a volume's submounts would also be unmounted on the
+            // host.
             let private = MountPropagationFlags::PRIVATE | MountPropagationFlags::REC;
             unless_no_mount(mount_change(pin?.path(), private))?;
         }
@@ -179,8 +181,8 @@ fn detached(opened: &OwnedFd) -> Result<OwnedFd, Errno> {
     open_tree(opened, "", flags)
 }
 
-/// Moves this thread into the mount namespace of a process. The engine or the agent may have one
-/// that the other's mounts do not reach.
+/// Moves this thread into a process's mount namespace. The engine and the agent may be in different
+/// namespaces that do not share mounts.
 fn use_mounts_of(pid: i32) -> io::Result<()> {
     let namespace = File::open(format!("/proc/{pid}/ns/mnt"))?;
     if namespace.metadata()?.ino() == fs::metadata("/proc/thread-self/ns/mnt")?.ino() {

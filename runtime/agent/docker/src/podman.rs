@@ -1,4 +1,4 @@
-//! Reads the answers of Podman, which has more states for containers than Docker's API.
+//! Reads the responses of Podman, which has more states for containers than Docker's API.
 
 use bollard::errors::Error as ClientError;
 use serde::de::DeserializeOwned;
@@ -26,7 +26,7 @@ fn rename(container: &mut Value, path: &str) {
     };
     match state.as_str() {
         "configured" | "initialized" => *state = String::from("created"),
-        // It has its exit status, but Podman has not cleaned up yet.
+        // The container has exited, but Podman has not cleaned it up yet.
         "stopped" => *state = String::from("exited"),
         _ => {}
     }

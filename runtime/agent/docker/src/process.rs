@@ -1,5 +1,5 @@
-//! Processes of containers, as the host sees them. They show the container's end also when the
-//! engine does not answer or has missed it, and can be signalled without the engine.
+//! Container processes as the host sees them. They reveal a container's exit even if the engine is
+//! unresponsive or missed it, and can be signalled without the engine.
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, PidfdFlags, Signal, kill_process_group, pidfd_open, pidfd_send_signal};
@@ -9,7 +9,7 @@ use std::os::fd::OwnedFd;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// A process of a container. Its number cannot pass to another process while this exists.
+/// A pidfd for a container's process, which never refers to a later process with the same PID.
 #[derive(Debug)]
 pub(crate) struct Process {
     pid: Pid,
@@ -22,14 +22,14 @@ impl Process {
     pub(crate) fn of_container(pid: i64, container: &str) -> Option<Process> {
         let pid = Pid::from_raw(i32::try_from(pid).ok()?)?;
         let descriptor = pidfd_open(pid, PidfdFlags::NONBLOCK).ok()?;
-        // The number may belong to another process here. The engine names a container's cgroups
-        // after it.
+        // In this PID namespace, the PID may belong to another process. Verify it by its cgroups,
+        // which the engine names after the container.
         let groups = fs::read_to_string(format!("/proc/{}/cgroup", pid.as_raw_nonzero())).ok()?;
         let is_same = !container.is_empty() && groups.contains(container);
         is_same.then_some(Process { pid, descriptor })
     }
 
-    /// Waits until the process has ended.
+    /// Waits until the process has exited.
     pub(crate) async fn ended(&self) -> io::Result<()> {
         #[expect(
             deprecated,
@@ -40,7 +40,7 @@ impl Process {
         Ok(())
     }
 
-    /// Whether the process has ended.
+    /// Whether the process has exited.
     pub(crate) fn has_ended(&self) -> bool {
         let mut waiting = [PollFd::new(&self.descriptor, PollFlags::IN)];
         let now = Timespec {
@@ -57,7 +57,7 @@ impl Process {
 
     /// Kills the process and its group.
     pub(crate) fn kill_group(&self) {
-        // As long as the process has not ended, its number is its own.
+        // The PID cannot have been reused while the process is still running.
         if !self.has_ended() {
             let _ = kill_process_group(self.pid, Signal::KILL);
         }

@@ -17,7 +17,8 @@ pub struct ListedContainer {
     pub framework_id: String,
     /// The id of its task.
     pub task_id: String,
-    /// Whether it runs. [`Engine::resume`] returns the end of others.
+    /// Whether the container is running. For other containers, [`Engine::resume`] returns the
+    /// result.
     pub is_running: bool,
 }
 
@@ -26,7 +27,7 @@ impl Engine {
     /// are never among them.
     ///
     /// # Errors
-    /// When the engine does not answer.
+    /// When the engine does not respond.
     pub async fn recover(&self) -> Result<Vec<ListedContainer>, Error> {
         let label = format!("{LABEL_AGENT}={}", self.owner());
         let options = ListContainersOptions {
@@ -44,14 +45,14 @@ impl Engine {
             .collect())
     }
 
-    /// Removes this agent's containers that are not `known`: those of a start that was given up, or
-    /// of an agent that lost its records. Returns their ids.
+    /// Removes this agent's containers that are not `known`, such as those of an abandoned start or
+    /// of lost records. Returns their IDs.
     ///
-    /// `known` is asked after the engine has listed its containers. So a container that is started
-    /// meanwhile is no orphan, if the caller knows its id before it starts it.
+    /// `known` is called after the engine has listed its containers. A container that starts
+    /// concurrently is therefore safe, as long as the caller registers its ID before starting it.
     ///
     /// # Errors
-    /// When the engine does not answer. Single containers that cannot be removed are only logged.
+    /// If the engine does not respond. Failures to remove a single container are only logged.
     pub async fn remove_orphans(
         &self,
         known: impl FnOnce() -> BTreeSet<String>,

@@ -18,10 +18,10 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-/// The pause between two questions for a container whose process this agent cannot see.
+/// The polling interval for a container whose process this agent cannot see.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// The signals that images request for their end, other than the usual SIGTERM.
+/// The stop signals that images use besides SIGTERM.
 const STOP_SIGNALS: [(&str, Signal); 7] = [
     ("HUP", Signal::HUP),
     ("INT", Signal::INT),
@@ -43,9 +43,9 @@ pub struct Port {
     pub protocol: String,
 }
 
-/// A container that was started, and may have ended since. Clones stand for the same container.
+/// A container that was started, and may have exited since. Clones refer to the same container.
 ///
-/// It is followed until its end even if this value is dropped, and stays in the engine until
+/// Its output and exit are tracked even if this value is dropped. It stays in the engine until
 /// [`Running::remove`].
 #[derive(Clone)]
 pub struct Running {
@@ -134,7 +134,7 @@ impl Running {
         self.state.has_init
     }
 
-    /// The signal that asks the container's program to end. SIGTERM stands for unusual ones.
+    /// The signal that asks the container's program to exit. Unrecognized signals map to SIGTERM.
     #[must_use]
     pub fn stop_signal(&self) -> Signal {
         signal_of(&self.state.stop_signal)
@@ -160,7 +160,7 @@ impl Running {
         &self.state.written
     }
 
-    /// Resolves when the container has ended after a signal that the engine could not deliver.
+    /// Resolves when the container has exited after a signal that the engine could not deliver.
     /// [`Running::wait`] may wait for the engine much longer then.
     pub async fn stopped_without_engine(&self) {
         let mut is_bypassed = self.state.is_bypassed.subscribe();
@@ -169,7 +169,7 @@ impl Running {
         self.state.ended(&self.engine).await;
     }
 
-    /// Waits until the container has ended and all its output is in the sandbox.
+    /// Waits until the container has exited and all its output is in the sandbox.
     pub async fn wait(&self) -> End {
         let mut end = self.end.clone();
         let ended = end.wait_for(Option::is_some).await;
@@ -206,7 +206,7 @@ impl Running {
         self.signal("SIGKILL").await
     }
 
-    /// Signals the container's first process, which ends all others with itself.
+    /// Signals the container's first process. When that process exits, all others are killed.
     async fn signal(&self, name: &str) -> Result<(), Error> {
         let process = self.state.process.as_ref();
         if process.is_some_and(Process::has_ended) {
@@ -227,7 +227,7 @@ impl Running {
             client.kill_container(&self.state.name, Some(options)).await
         });
         match (signalled.await, process) {
-            // It has ended.
+            // The container has already exited.
             (Err(error), _) if error.is_missing() || error.is_conflict() => Ok(()),
             (Err(Error::Timeout { .. } | Error::Unavailable { .. }), Some(process)) => {
                 self.state.is_bypassed.send_replace(true);
@@ -238,16 +238,16 @@ impl Running {
         }
     }
 
-    /// Removes a container that has ended, or kills and removes one that runs, with its unnamed
-    /// volumes. Call this as soon as the container's end is recorded: until then, a restarted agent
-    /// can still read it.
+    /// Removes a container that has exited, or kills and removes one that runs, with its unnamed
+    /// volumes. Call this as soon as the container's exit is recorded: until then, a restarted
+    /// agent can still read it.
     ///
     /// # Errors
-    /// When the engine does not answer. The container is then an orphan.
+    /// When the engine does not respond. The container is then an orphan.
     pub async fn remove(&self) -> Result<(), Error> {
         self.engine.remove_named(&self.state.name).await?;
         let state = Arc::clone(&self.state);
-        // It may be missing after an earlier call.
+        // The record may already have been removed by an earlier call.
         let _ = tokio::task::spawn_blocking(move || fs::remove_file(&state.record)).await;
         Ok(())
     }
@@ -259,7 +259,7 @@ impl State {
         let pid = inspected.state.as_ref().and_then(|state| state.pid);
         let pid = pid.filter(|pid| *pid > 0);
         let process = pid.and_then(|pid| Process::of_container(pid, &id));
-        // For an agent in a container, the number may be that of another process.
+        // If the agent runs in a container, the PID may refer to an unrelated process.
         let pid = if process.is_some() { pid } else { None };
         let written = written::directories(&inspected, pid);
         let config = inspected.config.unwrap_or_default();
@@ -300,7 +300,7 @@ impl State {
         }
     }
 
-    /// Waits until the container has ended. Cheap, except for containers whose process this agent
+    /// Waits until the container has exited. Cheap, except for containers whose process this agent
     /// cannot see.
     pub(crate) async fn ended(&self, engine: &Engine) {
         if let Some(process) = &self.process

@@ -19,19 +19,20 @@ const ACTION: &str = "start a container";
 const INSPECTIONS_MAX: usize = 3;
 
 impl Engine {
-    /// Starts a container, whose image must be on this host. Its output is written to the sandbox
-    /// from the first byte on.
+    /// Starts a container whose image is already on this host. All its output is written to the
+    /// sandbox.
     ///
-    /// If a previous agent has started this container, it is taken over as by [`Engine::resume`].
+    /// If a previous agent has started this container, it is adopted as by [`Engine::resume`].
     ///
-    /// If the caller stops waiting, or if the start fails, the container is removed.
+    /// If the caller stops waiting, or the start fails, the container is removed.
     ///
     /// # Errors
-    /// When the engine or the host refuses.
+    /// If the engine rejects the request, or an operation on the host fails.
     pub async fn start(&self, container: Container, sandbox: Sandbox) -> Result<Running, Error> {
         let (send, started) = oneshot::channel();
         let engine = self.clone();
-        // A request that is given up halfway may succeed later, and leave a container behind.
+        // Run in a separate task: a request that is abandoned halfway could still succeed, and leak
+        // a container.
         tokio::spawn(async move {
             let result = engine.try_start(container, sandbox).await;
             if let Err(Ok(unwanted)) = send.send(result)
@@ -97,10 +98,10 @@ impl Engine {
         let labels = body.labels.get_or_insert_default();
         labels.insert(LABEL_AGENT.to_owned(), self.owner().to_owned());
         let created = match self.create(&name, body.clone()).await {
-            // An agent that died while it started this container has left it.
+            // The container was left by an agent that died while starting it.
             Err(error) if error.is_conflict() && self.is_own(&name).await => {
                 let state = self.inspect(&name).await?.state.unwrap_or_default();
-                // Its program has begun, and must not run twice.
+                // The container's program has already started, and must not run twice.
                 if state.status != Some(ContainerStateStatusEnum::CREATED) {
                     let output = Output::open(sandbox, true).await?;
                     return self.observe(&name, output, None).await;
@@ -119,7 +120,7 @@ impl Engine {
             }
             created => created,
         };
-        // Clean up only after this: if the name is taken, the container is not this one.
+        // Return before any cleanup: if the name is taken, the existing container is not ours.
         created?;
         let record = sandbox.record.clone();
         let started = self.run(&name, sandbox).await;
@@ -129,13 +130,13 @@ impl Engine {
                 // Keep the record: it shows the next agent that the program may have run.
                 return started;
             }
-            // It exists if the output was opened.
+            // The record exists if the output was opened.
             let _ = blocking(move || Ok(fs::remove_file(record))).await;
         }
         started
     }
 
-    /// Whether this agent has made the container of this name.
+    /// Whether this agent created the container with this name.
     async fn is_own(&self, name: &str) -> bool {
         let own = self.recover().await.unwrap_or_default();
         let mut names = own.iter().map(|found| name_of(&found.container_id));
@@ -157,7 +158,7 @@ impl Engine {
             .await
             .inspect_err(|_| *self.log_drivers().lock() = None);
         for warning in created?.warnings {
-            // The same for all containers, and among the warnings of `Engine::info`.
+            // This warning is the same for all containers, and `Engine::info` already reports it.
             tracing::debug!("Docker container {name}: {warning}");
         }
         Ok(())
@@ -204,7 +205,7 @@ impl Engine {
     /// output continues where the previous agent has left off.
     ///
     /// # Errors
-    /// When the engine has no such container or does not answer. The container stays as it is.
+    /// When the engine has no such container or does not respond. The container stays as it is.
     pub async fn resume(&self, container_id: &str, sandbox: Sandbox) -> Result<Running, Error> {
         let name = name_of(container_id).map_err(|reason| Error::Host {
             action: "resume a container",

@@ -16,7 +16,7 @@ impl Running {
     /// Measure several containers at the same time.
     ///
     /// # Errors
-    /// When the engine does not answer, or the container has ended.
+    /// When the engine does not respond, or the container has exited.
     pub async fn statistics(&self) -> Result<ResourceStatistics, Error> {
         let action = "measure a container";
         let options = StatsOptions {
@@ -29,7 +29,7 @@ impl Running {
             answers.next().await.transpose()
         });
         let measured = measured.await?.unwrap_or_default();
-        // The engine answers with zeros for a container that has ended.
+        // The engine responds with zeros for a container that has exited.
         if measured
             .cpu_stats
             .as_ref()

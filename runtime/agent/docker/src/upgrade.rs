@@ -1,6 +1,5 @@
-//! The connection over which the engine passes a program's input and output. The client library
-//! does not tell the output of a terminal from its own records if it begins with certain bytes, so
-//! this connection is made without it.
+//! The connection that carries a program's input and output. It bypasses the client library, which
+//! mistakes terminal output that starts with certain bytes for its own framing.
 
 use crate::engine::Engine;
 use crate::error::Error;
@@ -10,13 +9,13 @@ use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::timeout;
 
-/// The longest head of an answer, and the longest error that is read.
+/// The longest head of a response, and the longest error that is read.
 const HEAD_BYTES_MAX: usize = 16 << 10;
 
 /// How many bytes of each output may wait to be read.
 const WAITING_BYTES: usize = 64 << 10;
 
-/// In front of each piece of output without a terminal: its kind, three zeros, and its length.
+/// The frame header of output without a terminal: the stream type, three zeros, and the length.
 const HEADER_BYTES: usize = 8;
 
 /// The input and output of a program in a container.
@@ -26,7 +25,7 @@ pub struct Streams {
     pub stdin: OwnedWriteHalf,
     /// The program's output. With a terminal, this is all that it shows.
     pub stdout: DuplexStream,
-    /// The program's error output. Empty with a terminal.
+    /// The program's stderr. Empty with a terminal.
     pub stderr: DuplexStream,
 }
 
@@ -94,7 +93,7 @@ async fn connect(engine: &Engine, path: &str, has_terminal: bool) -> Result<Unix
     );
     stream.write_all(request.as_bytes()).await?;
     let mut head = Vec::new();
-    // Read single bytes: what follows the head belongs to the program.
+    // Read one byte at a time, because everything after the headers is the program's output.
     while !head.ends_with(b"\r\n\r\n") {
         if head.len() > HEAD_BYTES_MAX {
             return Err(io::Error::from(io::ErrorKind::InvalidData).into());
@@ -107,7 +106,7 @@ async fn connect(engine: &Engine, path: &str, has_terminal: bool) -> Result<Unix
         .nth(1)
         .and_then(|status| status.parse().ok());
     match status {
-        // Engines before 1.12 answer 200.
+        // Engines before 1.12 return 200.
         Some(101 | 200) => Ok(stream),
         status => {
             let mut text = vec![0; HEAD_BYTES_MAX];
@@ -122,7 +121,7 @@ async fn copy(mut from: OwnedReadHalf, mut to: DuplexStream) -> io::Result<()> {
     tokio::io::copy(&mut from, &mut to).await.map(drop)
 }
 
-/// Passes on the pieces of both outputs.
+/// Demultiplexes the frames into stdout and stderr.
 async fn divide(
     mut from: impl AsyncRead + Unpin,
     mut stdout: DuplexStream,

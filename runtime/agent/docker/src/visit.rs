@@ -15,15 +15,16 @@ use tokio::time::sleep;
 
 const ACTION: &str = "run a program in a container";
 
-/// How often the agent requests the state of a program that starts or ends, and the pause.
+/// How many times, and at what interval, to poll the state of a program that is starting or
+/// exiting.
 const INSPECTIONS_MAX: usize = 500;
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// The pause for a program whose process this agent cannot see.
 const LONG_PAUSE: Duration = Duration::from_secs(1);
 
-/// The engine would take ctrl-P ctrl-Q for the wish to leave the program. There must be such a key
-/// sequence, so this one is long.
+/// By default the engine detaches on ctrl-P ctrl-Q. The sequence cannot be disabled, so use one
+/// that is too long to be typed by accident.
 const DETACH_KEYS: &str = "ctrl-^,ctrl-^,ctrl-^,ctrl-^,ctrl-^,ctrl-^,ctrl-^,ctrl-^";
 
 /// The size of a terminal, in characters.
@@ -50,7 +51,7 @@ impl Running {
     /// output.
     ///
     /// # Errors
-    /// When the container has ended, or the engine refuses.
+    /// When the container has exited, or the engine refuses.
     pub async fn visit(
         &self,
         program: Program,
@@ -69,7 +70,7 @@ impl Running {
         let visit = Visit {
             engine: self.engine.clone(),
             id,
-            // Without the process, the number may be another one here.
+            // If the process was not found, the PID may refer to an unrelated one.
             pid: match pid {
                 Some(pid) if process.is_some() => pid.try_into().ok(),
                 _ => None,
@@ -77,7 +78,7 @@ impl Running {
             process: process.map(Arc::new),
         };
         if let Some(size) = terminal {
-            // The program may have ended.
+            // The program may have exited.
             let _ = visit.resize(size).await;
         }
         Ok((visit, streams))
@@ -103,16 +104,16 @@ async fn started(engine: &Engine, id: &str) -> Result<Option<i64>, Error> {
 }
 
 impl Visit {
-    /// Its pid on the host. `None` if it has ended, or if this agent cannot see it.
+    /// The program's PID on the host. `None` if it has exited, or this agent cannot see it.
     #[must_use]
     pub fn pid(&self) -> Option<u32> {
         self.pid
     }
 
-    /// Changes the size of its terminal.
+    /// Resizes the program's terminal.
     ///
     /// # Errors
-    /// When it has none, or has ended.
+    /// If the program has no terminal, or has exited.
     pub async fn resize(&self, size: TerminalSize) -> Result<(), Error> {
         let options = ResizeExecOptions {
             h: size.rows.into(),
@@ -124,7 +125,7 @@ impl Visit {
         resized.await
     }
 
-    /// Waits until it has ended. Returns its exit code, or 128 + signal; `None` if that is unknown.
+    /// Waits for the program to exit. Returns its exit code, or 128 + signal; `None` if unknown.
     pub async fn wait(&self) -> Option<i32> {
         if let Some(process) = &self.process {
             // If this fails, the engine is asked more often.
@@ -138,7 +139,7 @@ impl Visit {
                         return i32::try_from(status).ok();
                     }
                 }
-                // The engine forgets the programs of a container that has ended.
+                // The engine forgets the programs of a container that has exited.
                 Err(error) if error.is_missing() => return None,
                 _ => {}
             }

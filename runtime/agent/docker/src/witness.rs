@@ -1,15 +1,16 @@
-//! Tells a real exit status from one that the engine has made up.
+//! Distinguishes a real exit status from one that the engine has fabricated.
 //!
-//! An engine that is killed while it cleans up after a container loses the exit status. The next
-//! one finds no process while it starts, and records the status 0 or 255, with the present time as
-//! the container's end. It does so before it answers any request, and reports no event for it.
+//! An engine that is killed while cleaning up a container loses the exit status. The next engine
+//! finds no process at startup, and records status 0 or 255 with the current time as the exit time.
+//! It does this before it responds to any request, and emits no event for it.
 //!
-//! So such a status is real if one of these holds:
+//! Such a status is therefore real if any of these holds:
 //!
-//! - The container ended after the running engine had answered a request. See [`IdleConnection`].
+//! - The container exited after the running engine had responded to a request. See
+//!   [`IdleConnection`].
 //! - The running engine is older than the container. See [`is_older`].
-//! - The container's process still ran shortly before its recorded end. See [`last_seen`].
-//! - The engine has an event for the end. It keeps its latest 256 events until it restarts.
+//! - The container's process was still running shortly before its recorded exit. See [`last_seen`].
+//! - The engine has an event for the exit. It keeps its latest 256 events until it restarts.
 
 use crate::engine::Engine;
 use crate::error::Error;
@@ -53,7 +54,7 @@ pub(crate) struct IdleConnection {
     engine_began: Option<i64>,
 }
 
-/// The present [`IdleConnection`], if there is one.
+/// The current [`IdleConnection`], if there is one.
 pub(crate) type PresentConnection = watch::Receiver<Option<Arc<IdleConnection>>>;
 
 impl IdleConnection {
@@ -82,7 +83,7 @@ impl IdleConnection {
     async fn broken(&self) {
         while self.stream.readable().await.is_ok() {
             match self.stream.try_read(&mut [0; 512]) {
-                // The rest of the answer.
+                // Discard the rest of the response.
                 Ok(1..) => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 Ok(0) | Err(_) => return,
@@ -121,7 +122,7 @@ pub(crate) async fn keep_connected(
     }
 }
 
-/// Waits until a process has ended. Returns when it was last seen running while the engine was
+/// Waits until a process has exited. Returns when it was last seen running while the engine was
 /// away, in milliseconds since 1970.
 pub(crate) async fn last_seen(process: &Process, mut present: PresentConnection) -> Option<i64> {
     let mut seen = None;
@@ -141,8 +142,8 @@ pub(crate) async fn last_seen(process: &Process, mut present: PresentConnection)
     seen
 }
 
-/// Whether the engine cannot have recorded the end at `finished` while it started. `seen` is the
-/// result of [`last_seen`]. Call this after the engine has reported the end.
+/// Whether the exit time `finished` cannot stem from the engine's startup. `seen` is the result of
+/// [`last_seen`]. Call this after the engine has reported the exit.
 pub(crate) fn is_timely(engine: &Engine, finished: i64, seen: Option<i64>) -> bool {
     let idle = engine.idle_connection().borrow().clone();
     idle.is_some_and(|idle| idle.since < finished && idle.is_open())

@@ -61,7 +61,7 @@ pub struct Command {
 /// image's entrypoint runs, and `arguments` replace the image's `cmd`.
 ///
 /// # Errors
-/// If there is nothing to run. The texts are Mesos'.
+/// If there is nothing to run. The messages match Mesos.
 pub fn command(
     config: &Config,
     shell: bool,
@@ -110,7 +110,7 @@ mod tests {
         text.split_whitespace().map(ToOwned::to_owned).collect()
     }
 
-    /// Program and arguments as one text.
+    /// Returns the program and its arguments as one string.
     fn run(entrypoint: &str, cmd: &str, shell: bool, value: &str, arguments: &str) -> String {
         let config = Config {
             entrypoint: texts(entrypoint),

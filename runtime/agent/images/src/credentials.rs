@@ -92,7 +92,7 @@ impl Credentials {
 
     fn parse_with(text: &[u8], uses_helpers: bool) -> Result<Credentials, Error> {
         let invalid = |reason: &dyn fmt::Display| {
-            Error::Credentials(format!("this is no config.json of Docker: {reason}"))
+            Error::Credentials(format!("this is not a valid Docker config.json: {reason}"))
         };
         if text.len() > FILE_LENGTH_MAX {
             return Err(invalid(&"it has more than 1 MiB"));
@@ -124,7 +124,7 @@ impl Credentials {
         })
     }
 
-    /// The login for an image that is in the text itself.
+    /// The login for an image that is stored in the configuration itself, without using helpers.
     pub fn stored(&self, reference: &Reference) -> Option<Login> {
         best(&self.logins, reference)?.login().ok()?
     }

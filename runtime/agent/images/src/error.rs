@@ -10,7 +10,7 @@ pub enum Error {
     Name {
         /// The text, possibly shortened.
         name: String,
-        /// Which rule it violates.
+        /// The rule that the name violates.
         reason: String,
     },
     /// The Docker configuration with the credentials cannot be used.

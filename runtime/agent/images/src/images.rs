@@ -104,8 +104,8 @@ impl Images {
         self.agent.store.image(digest)
     }
 
-    /// Prevents the eviction of an image until [`Images::release`] is called for the container,
-    /// also after a restart of the agent. A container may have several images.
+    /// Prevents an image's eviction until [`Images::release`] is called for the container, even
+    /// across agent restarts. A container may lease several images.
     ///
     /// # Errors
     /// If the lease cannot be written.
@@ -149,15 +149,15 @@ impl Images {
     /// # Errors
     /// If something cannot be deleted.
     pub fn prune_idle(&self, excluded: &[Reference], idle: Duration) -> Result<Evicted, Error> {
-        // Without such a time, the host has not run for so long.
+        // If the subtraction underflows, no image can have been idle for that long.
         let Some(since) = SystemTime::now().checked_sub(idle) else {
             return Ok(Evicted::default());
         };
         self.agent.store.prune_idle(&self.digests(excluded), since)
     }
 
-    /// Deletes unused images except `excluded` until `bytes` bytes are freed, those first that were
-    /// not used for the longest time.
+    /// Deletes unused images except `excluded`, least recently used first, until `bytes` bytes are
+    /// freed.
     ///
     /// # Errors
     /// If something cannot be deleted.

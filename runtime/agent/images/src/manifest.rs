@@ -84,7 +84,7 @@ fn check_image(config: &Descriptor, layers: &[Descriptor]) -> Result<(), Error> 
     ];
     if !types.iter().any(|known| config.media_type.ends_with(known)) {
         let kind = excerpt(&config.media_type);
-        return Err(invalid(format!("it is no container image but '{kind}'")));
+        return Err(invalid(format!("it is not a container image but '{kind}'")));
     }
     if config.size > DOCUMENT_MAX as u64 {
         return Err(invalid(format!(

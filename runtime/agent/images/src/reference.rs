@@ -132,7 +132,7 @@ fn check_host(host: &str) -> Result<(), String> {
         Some(rest) => {
             let (address, port) = rest.split_once(']').ok_or("its host lacks a ']'")?;
             let address: Result<std::net::Ipv6Addr, _> = address.parse();
-            address.map_err(|_| "its host is no IPv6 address")?;
+            address.map_err(|_| "its host is not an IPv6 address")?;
             match port.strip_prefix(':') {
                 None if port.is_empty() => return Ok(()),
                 None => return Err("its host has text after the ']'".to_owned()),
@@ -146,7 +146,7 @@ fn check_host(host: &str) -> Result<(), String> {
     };
     let valid = |c: char| c.is_ascii_alphanumeric() || c == '.' || c == '-';
     if name.is_empty() || name.len() > NAME_LENGTH_MAX || !name.chars().all(valid) {
-        return Err(format!("'{}' is no host name", excerpt(name)));
+        return Err(format!("'{}' is not a host name", excerpt(name)));
     }
     match port.map(str::parse::<u16>) {
         None | Some(Ok(1..)) => Ok(()),

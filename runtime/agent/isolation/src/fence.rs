@@ -5,7 +5,7 @@ use rustix::thread::set_no_new_privs;
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
 
-/// `LANDLOCK_ACCESS_FS_WRITE_FILE`, and the rights from `REMOVE_DIR` to `REFER`.
+/// `LANDLOCK_ACCESS_FS_WRITE_FILE`, and the access rights from `REMOVE_DIR` to `REFER`.
 const WRITE: u64 = 0b11_1111_1111_0010;
 /// `LANDLOCK_ACCESS_FS_TRUNCATE`, from version 3 on.
 const TRUNCATE: u64 = 1 << 14;
@@ -27,7 +27,7 @@ pub fn is_available() -> bool {
     handled_access().is_some()
 }
 
-/// The rights that this kernel can take away.
+/// The access rights that this kernel's Landlock can restrict.
 fn handled_access() -> Option<u64> {
     let call = libc::SYS_landlock_create_ruleset;
     // SAFETY: with this flag, the call only returns a number.

@@ -1,10 +1,10 @@
-//! Containers from the kernel's own parts.
+//! Linux containers, built directly on the kernel's features.
 //!
-//! - [`spec`]: what a container consists of.
-//! - [`launch`]: starts containers, and attends them.
-//! - [`cgroup`]: limits and measures them, and ends all their processes.
-//! - [`network`]: connects them.
-//! - [`fence`]: limits where a thread may write.
+//! - [`spec`] describes a container.
+//! - [`launch`] starts and supervises containers.
+//! - [`cgroup`] limits, measures and kills them.
+//! - [`network`] connects them to networks.
+//! - [`fence`] restricts where a thread may write.
 
 pub mod cgroup;
 pub mod fence;

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 
-/// Decodes blanks and backslashes, which are written as `\` and three octal digits.
+/// Decodes spaces and backslashes, which are written as `\` and three octal digits.
 pub(crate) fn unescape(text: &str) -> PathBuf {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();

@@ -1,4 +1,4 @@
-//! Flags about what containers may ask for: images, networks, directories of the host.
+//! Flags that control what containers may use: images, networks and host directories.
 
 use super::disk_flags::DiskFlags;
 use crate::container::claims::Missing;
@@ -25,7 +25,7 @@ use tepui_isolation::network::{Networks, Settings};
 
 const USUAL_PLUGINS: &str = "/usr/lib/cni:/opt/cni/bin";
 
-/// What runs containers.
+/// The runtime for containers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Containerizer {
     /// Docker Engine.
@@ -42,7 +42,7 @@ pub(super) enum DockerConfig {
 }
 
 impl FromStr for DockerConfig {
-    // The message of an error here would show the passwords.
+    // Parsing never fails, because clap's error message would show the passwords.
     type Err = Infallible;
 
     fn from_str(text: &str) -> Result<DockerConfig, Infallible> {
@@ -53,14 +53,14 @@ impl FromStr for DockerConfig {
     }
 }
 
-/// Without the passwords.
+/// Omits the passwords.
 impl fmt::Debug for DockerConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("DockerConfig").finish_non_exhaustive()
     }
 }
 
-/// What containers may ask for.
+/// What containers may use.
 #[derive(Clone, Debug, Args)]
 #[command(rename_all = "snake_case")]
 pub(crate) struct ContainerFlags {
@@ -68,11 +68,11 @@ pub(crate) struct ContainerFlags {
     /// example /data,/etc/ssl:ro [default: none].
     #[arg(long, env = "TEPUI_HOST_PATH_VOLUMES", value_delimiter = ',')]
     pub(super) host_path_volumes: Vec<HostPath>,
-    /// The directory with secrets that tasks can name: the file NAME or NAME/KEY contains the
+    /// The directory of secrets that tasks can reference. The file NAME or NAME/KEY contains the
     /// value.
     #[arg(long, env = "TEPUI_SECRETS_DIR")]
     pub(super) secrets_dir: Option<PathBuf>,
-    /// The directory with filters for system calls, in Docker's format, that tasks can name.
+    /// The directory of seccomp profiles, in Docker's format, that tasks can select by name.
     #[arg(long, env = "TEPUI_SECCOMP_CONFIG_DIR")]
     pub(super) seccomp_config_dir: Option<PathBuf>,
     /// The path of the sandbox in containers with an image.
@@ -85,9 +85,9 @@ pub(crate) struct ContainerFlags {
     /// The directory for images [default: images in --work_dir].
     #[arg(long, env = "TEPUI_DOCKER_STORE_DIR")]
     pub(super) docker_store_dir: Option<PathBuf>,
-    /// What runs containers: docker for tasks with type DOCKER, and mesos for all others. Without
-    /// docker, or if the host has no Docker Engine, the agent runs the images of such tasks itself,
-    /// as far as that is possible.
+    /// The container runtimes: docker for tasks of type DOCKER, and mesos for all others. If docker
+    /// is not listed or Docker Engine is not installed, the agent runs Docker images itself where
+    /// possible.
     #[arg(
         long,
         env = "TEPUI_CONTAINERIZERS",
@@ -110,21 +110,22 @@ pub(crate) struct ContainerFlags {
     /// the JSON itself. Prefer a file: `ps` shows JSON on the command line to all users.
     #[arg(long, env = "TEPUI_DOCKER_CONFIG", hide_env_values = true)]
     pub(super) docker_config: Option<DockerConfig>,
-    /// The registry of images whose names have no host, for example https://registry.example
-    /// [default: Docker Hub]. Docker Engine does not use it.
+    /// The registry for image names without a host, for example https://registry.example [default:
+    /// Docker Hub]. Does not apply to Docker Engine.
     #[allow(rustdoc::bare_urls, reason = "this is the text of --help")]
     #[arg(long, env = "TEPUI_DOCKER_REGISTRY")]
     pub(super) docker_registry: Option<DefaultRegistry>,
-    /// Images to pull in the background when the agent starts, and never to delete, for example
-    /// nginx:1.27,alpine:3.20. Docker Engine does not use them.
+    /// Images to pull in the background at startup and never delete, for example
+    /// nginx:1.27,alpine:3.20. Does not apply to Docker Engine.
     #[arg(long, env = "TEPUI_PULL_IMAGES", value_delimiter = ',')]
     pub(super) pull_images: Vec<String>,
-    /// Image registries that may have no TLS, or any certificate: host[:port][,..], or ranges such
-    /// as 10.0.0.0/8. Those on this host never need TLS. Docker Engine has its own setting.
+    /// Image registries that may use plain HTTP or an unverified certificate: host[:port][,..], or
+    /// ranges such as 10.0.0.0/8. Registries on this host never require TLS. Docker Engine has its
+    /// own setting.
     #[arg(long, env = "TEPUI_INSECURE_REGISTRIES", value_delimiter = ',')]
     pub(super) insecure_registries: Vec<String>,
-    /// More certificates to trust for image registries: a PEM file, or a directory with the files
-    /// HOST[:PORT]/*.crt, and *.cert and *.key if a registry asks for the agent's certificate
+    /// Additional CA certificates for image registries: a PEM file, or a directory with
+    /// HOST[:PORT]/*.crt, plus *.cert and *.key if a registry requires a client certificate
     /// [default: /etc/docker/certs.d].
     #[arg(long, env = "TEPUI_REGISTRY_CERTIFICATES")]
     pub(super) registry_certificates: Option<PathBuf>,
@@ -144,8 +145,8 @@ pub(crate) struct ContainerFlags {
         default_value = USUAL_PLUGINS
     )]
     pub(super) network_cni_plugins_dir: Vec<PathBuf>,
-    /// The name servers of containers on networks that name none: addresses such as
-    /// 10.0.0.2,10.0.0.3, or JSON as for Mesos [default: those of this host].
+    /// The DNS servers for containers whose network specifies none: addresses such as
+    /// 10.0.0.2,10.0.0.3, or Mesos' JSON format [default: the host's DNS servers].
     #[arg(long, env = "TEPUI_DEFAULT_CONTAINER_DNS")]
     pub(super) default_container_dns: Option<String>,
     /// Accepted for compatibility with Mesos: Docker images are always supported, if the host
@@ -158,8 +159,8 @@ pub(crate) struct ContainerFlags {
 }
 
 impl ContainerFlags {
-    /// Opens the store of images, and starts to pull those of `--pull_images`. Also returns what
-    /// the agent cannot do for containers.
+    /// Opens the image store and starts pulling `--pull_images`. Also returns the container
+    /// features that this agent lacks.
     pub(super) fn roots(
         &self,
         isolation: &Isolation,
@@ -245,7 +246,8 @@ impl ContainerFlags {
         parsed.map_err(|error| format!("invalid --default_container_dns: {error}"))
     }
 
-    /// Where plugins are looked for. The flag's default stays as scripts have read it.
+    /// The directories to search for CNI plugins. Extra ones are added here, because scripts read
+    /// the flag's default.
     pub(super) fn plugins_dirs(&self) -> Vec<PathBuf> {
         let mut directories = self.network_cni_plugins_dir.clone();
         if std::env::split_paths(USUAL_PLUGINS).eq(directories.iter().cloned()) {

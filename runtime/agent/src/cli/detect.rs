@@ -1,4 +1,4 @@
-//! Detects the host's resources, as far as the operator has not listed them.
+//! Detects the host resources that the operator has not specified.
 
 use rustix::thread::sched_getaffinity;
 use std::fs;
@@ -30,12 +30,12 @@ pub(super) fn text(resources: &Resources) -> String {
     each.collect::<Vec<_>>().join("; ")
 }
 
-/// The resources listed in `text`, which has one of Mesos' formats: `cpus:4;mem:4096`, a list in
-/// JSON, or `file://` and the path of a file with one of both. Those that it does not list are
-/// detected. Resources without a role are reserved for `default_role`, unless that is `*`.
+/// Parses `text` and detects the resources that it does not list. `text` is in one of Mesos'
+/// formats: `cpus:4;mem:4096`, a JSON list, or `file://` and the path of a file in either format.
+/// Resources without a role are reserved for `default_role`, unless that is `*`.
 ///
 /// # Errors
-/// When the text is no list of resources.
+/// If `text` is not a valid resource list.
 pub fn resources(
     text: &str,
     default_role: &Role,
@@ -54,7 +54,7 @@ pub fn resources(
         ("ports", format!("[{}-{}]", PORTS.start(), PORTS.end())),
     ];
     for (name, value) in found {
-        // `cpus:0` is listed too, but not in the resources.
+        // Check the names: `cpus:0` counts as specified, although parsing drops empty resources.
         if listed.iter().any(|listed| listed == name) {
             continue;
         }
@@ -102,7 +102,7 @@ fn read(text: &str, default_role: &Role) -> Result<(Resources, Vec<String>), Str
     Ok((reserved, names))
 }
 
-/// Rejects what only frameworks and operators can make of resources, and parts of GPUs.
+/// Rejects fractional GPUs, and resources that only a framework or an operator can create.
 fn check(resources: Resources) -> Result<Resources, String> {
     for item in resources.iter() {
         let kind = &item.kind;
@@ -128,8 +128,8 @@ fn kept(total_mb: u64, kept_mb: u64) -> u64 {
     }
 }
 
-/// How many CPUs tasks may use: those that this process may use, since its children inherit that,
-/// within the limits of all containers.
+/// How many CPUs tasks may use: this process's CPU affinity, which its children inherit, capped by
+/// the cgroup limit for all containers.
 #[must_use]
 pub fn cpus(bounds: &Bounds) -> f64 {
     // `available_parallelism` would count the limits of the agent's own service too.

@@ -16,8 +16,8 @@ use tepui_mesos::{bytes, duration, json, v1};
 #[derive(Clone, Debug, Args)]
 #[command(rename_all = "snake_case")]
 pub(crate) struct DiskFlags {
-    /// How long the sandbox of a container that has ended is kept. On a fuller disk it is deleted
-    /// sooner: after gc_delay * (1 - gc_disk_headroom - used share of the disk).
+    /// How long to keep the sandbox of a stopped container. The fuller the disk, the sooner it is
+    /// deleted: after gc_delay * (1 - gc_disk_headroom - used fraction of the disk).
     #[arg(
         long,
         env = "TEPUI_GC_DELAY",
@@ -25,7 +25,7 @@ pub(crate) struct DiskFlags {
         value_parser = duration::parse
     )]
     pub(super) gc_delay: Duration,
-    /// The share of the disk, from 0.0 to 1.0, to keep free by deleting old sandboxes.
+    /// The fraction of the disk, from 0.0 to 1.0, to keep free by deleting old sandboxes.
     #[arg(
         long,
         env = "TEPUI_GC_DISK_HEADROOM",
@@ -33,7 +33,7 @@ pub(crate) struct DiskFlags {
         value_parser = share
     )]
     pub(super) gc_disk_headroom: f64,
-    /// The time between two searches for old sandboxes.
+    /// How often to check for old sandboxes.
     #[arg(
         long,
         env = "TEPUI_DISK_WATCH_INTERVAL",
@@ -41,17 +41,17 @@ pub(crate) struct DiskFlags {
         value_parser = duration::parse
     )]
     pub(super) disk_watch_interval: Duration,
-    /// With less free space than this on the disk of --work_dir, the agent offers no resources and
-    /// rejects tasks. Pulls of images leave as much free. A number of bytes, or for example 2GB; 0
-    /// switches it off [default: one percent of the disk, at most 256 MiB].
+    /// The minimum free space on the disk of --work_dir. Below it, the agent offers no resources
+    /// and rejects tasks. Image pulls also leave this much free. A number of bytes or a size such
+    /// as 2GB; 0 disables the check [default: one percent of the disk, at most 256 MiB].
     #[arg(long, env = "TEPUI_MIN_FREE_DISK_BYTES", value_parser = size)]
     pub(super) min_free_disk_bytes: Option<u64>,
-    /// When to delete images that no container uses, in Mesos' JSON format or as file:///path
-    /// [default: after gc_delay, sooner on a fuller disk, as sandboxes].
+    /// When to delete unused images, in Mesos' JSON format or as file:///path [default: like
+    /// sandboxes, after gc_delay or sooner on a fuller disk].
     #[arg(long, env = "TEPUI_IMAGE_GC_CONFIG")]
     pub(super) image_gc_config: Option<ImageGc>,
-    /// The size at which stdout and stderr of a task are rotated; 0 switches rotation off. A task
-    /// sets its own with the same variable.
+    /// The size at which a task's stdout and stderr are rotated; 0 disables rotation. A task can
+    /// override this by setting the same environment variable.
     #[arg(
         long,
         env = "TEPUI_OUTPUT_FILE_SIZE",
@@ -59,8 +59,8 @@ pub(crate) struct DiskFlags {
         value_parser = output::parse_size
     )]
     output_file_size: u64,
-    /// How many rotated files are kept of stdout and of stderr, from 1 to 100. A task sets its own
-    /// number with the same variable.
+    /// How many rotated files to keep for each of stdout and stderr, from 1 to 100. A task can
+    /// override this by setting the same environment variable.
     #[arg(
         long,
         env = "TEPUI_OUTPUT_OLD_FILES",
@@ -68,8 +68,8 @@ pub(crate) struct DiskFlags {
         value_parser = output::parse_old_files
     )]
     output_old_files: usize,
-    /// The most that a task's own limits may keep of stdout, and of stderr. Rotated output does not
-    /// count for a task's disk.
+    /// The maximum amount of stdout, and of stderr, that a task can keep by overriding the limits.
+    /// Rotated output does not count towards the task's disk quota.
     #[arg(long, env = "TEPUI_OUTPUT_MAX_SIZE", default_value = "2GB", value_parser = size)]
     output_max_size: u64,
 }
@@ -81,7 +81,7 @@ pub(super) struct ImageGc {
     kept: Vec<String>,
 }
 
-/// Mesos' format of it.
+/// The JSON format of `--image_gc_config`, as in Mesos.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct ImageGcConfig {
@@ -148,7 +148,7 @@ impl FromStr for ImageGc {
 }
 
 impl DiskFlags {
-    /// The flags that Mesos has too, by their names.
+    /// The names and values of the flags that Mesos also has.
     pub(super) fn texts(&self) -> [(&'static str, String); 3] {
         [
             ("gc_delay", duration::format(self.gc_delay)),
@@ -205,7 +205,7 @@ fn size(text: &str) -> Result<u64, String> {
 fn share(text: &str) -> Result<f64, String> {
     match text.parse() {
         Ok(share) if (0.0..=1.0).contains(&share) => Ok(share),
-        _ => Err(String::from("a share is a number from 0.0 to 1.0")),
+        _ => Err(String::from("expected a number from 0.0 to 1.0")),
     }
 }
 

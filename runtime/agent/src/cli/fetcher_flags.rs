@@ -1,4 +1,4 @@
-//! Flags about the files that tasks need.
+//! Flags of the fetcher, which downloads files into sandboxes.
 
 use crate::container::fetcher::{Fetcher, Options};
 use crate::container::run_dir::name_of;
@@ -11,8 +11,8 @@ use tepui_mesos::{bytes, duration};
 /// How files are fetched into sandboxes.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct FetcherFlags {
-    /// The size of the cache for files with cache: true. Those that were not used for the longest
-    /// time are deleted first.
+    /// The size of the cache for files with cache: true. The least recently used files are deleted
+    /// first.
     #[arg(
         long = "fetcher_cache_size",
         env = "TEPUI_FETCHER_CACHE_SIZE",
@@ -20,11 +20,11 @@ pub(crate) struct FetcherFlags {
         value_parser = bytes::parse
     )]
     pub(super) fetcher_cache_size: u64,
-    /// The directory for that cache. Each agent has its own directory in it, and empties that
-    /// directory when it starts [default: fetch in --work_dir].
+    /// The directory for the fetcher cache. Each agent uses its own subdirectory, and empties it at
+    /// startup [default: fetch in --work_dir].
     #[arg(long = "fetcher_cache_dir", env = "TEPUI_FETCHER_CACHE_DIR")]
     pub(super) fetcher_cache_dir: Option<PathBuf>,
-    /// A download that receives less than one byte per second for this long has failed.
+    /// A download fails if it receives less than one byte per second for this long.
     #[arg(
         long = "fetcher_stall_timeout",
         env = "TEPUI_FETCHER_STALL_TIMEOUT",
@@ -32,7 +32,8 @@ pub(crate) struct FetcherFlags {
         value_parser = duration::parse
     )]
     pub(super) fetcher_stall_timeout: Duration,
-    /// The directory in which relative paths of files start [default: they are rejected].
+    /// The base directory for relative paths of fetched files [default: relative paths are
+    /// rejected].
     #[arg(long = "frameworks_home", env = "TEPUI_FRAMEWORKS_HOME")]
     pub(super) frameworks_home: Option<PathBuf>,
     /// The directory of Hadoop, whose client fetches hdfs:// and other addresses that the agent
@@ -42,7 +43,7 @@ pub(crate) struct FetcherFlags {
 }
 
 impl FetcherFlags {
-    /// The flags that Mesos has too, by their names.
+    /// The names and values of the flags that Mesos also has.
     pub(super) fn texts(&self, fetcher: &Fetcher) -> [(&'static str, String); 4] {
         let home = self.frameworks_home.clone().unwrap_or_default();
         let stall = duration::format(self.fetcher_stall_timeout);

@@ -1,4 +1,4 @@
-//! Flags about what separates containers from the host.
+//! Flags that control how containers are isolated from the host.
 
 use super::container_flags::ContainerFlags;
 use crate::container::devices::AllowedDevices;
@@ -23,7 +23,7 @@ pub(crate) enum TaskUsers {
     Root,
 }
 
-/// The shortest time between two measurements. Without a pause, they would keep a CPU busy.
+/// The minimum interval between disk measurements, so that they cannot keep a CPU busy.
 const WATCH_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 fn watch_interval(text: &str) -> Result<Duration, String> {
@@ -31,25 +31,25 @@ fn watch_interval(text: &str) -> Result<Duration, String> {
     Ok(interval.max(WATCH_INTERVAL_MIN))
 }
 
-/// What separates containers from the host.
+/// How containers are isolated from the host.
 #[derive(Clone, Debug, Args)]
 #[command(rename_all = "snake_case")]
 pub(crate) struct IsolationFlags {
-    /// The users of this host that tasks may run as. Root in a container image is none of them. An
-    /// agent that is not root runs all tasks as its own user.
+    /// The host users that tasks may run as. This does not restrict root inside a container image.
+    /// An agent that is not root runs all tasks as its own user.
     #[arg(long, env = "TEPUI_TASK_USERS", default_value = "ordinary")]
     pub(super) task_users: TaskUsers,
     /// Users of this host that tasks may not run as, for example the one that runs a master.
     #[arg(long, env = "TEPUI_DENIED_USERS", value_delimiter = ',')]
     pub(super) denied_users: Vec<String>,
-    /// Protections of containers to switch off: memory, cpu, processes, devices, pid_namespace,
-    /// ipc_namespace, no_new_privileges, seccomp, disk, user_namespace, private_files. All are on
-    /// where the host allows it. Without user_namespace, root in an image is root of the host, with
-    /// fewer capabilities. Hosts that lack it run images only if it is named here, or with
-    /// --task_users=root.
+    /// Container protections to disable: memory, cpu, processes, devices, pid_namespace,
+    /// ipc_namespace, no_new_privileges, seccomp, disk, user_namespace, private_files. All are
+    /// enabled where the host supports them. Without user_namespace, root in an image is root on
+    /// the host, with fewer capabilities. A host without user namespaces runs images only if
+    /// user_namespace is listed here, or with --task_users=root.
     #[arg(long, env = "TEPUI_NO_ISOLATION", value_delimiter = ',')]
     pub(super) no_isolation: Vec<Isolator>,
-    /// Further directories and files that tasks of a secure cluster cannot reach, for example a
+    /// Additional directories and files to hide from tasks in a secure cluster, for example a
     /// master's --work_dir. The agent's own directories and --security_dir are always hidden.
     #[arg(long, env = "TEPUI_HIDDEN_PATHS", value_delimiter = ',')]
     pub(super) hidden_paths: Vec<PathBuf>,
@@ -66,8 +66,8 @@ pub(crate) struct IsolationFlags {
         value_parser = gpus::parse
     )]
     pub(super) nvidia_gpu_devices: Option<Vec<u32>>,
-    /// How often the disk usage of tasks is measured, at least 100ms. Those that need more than
-    /// they requested are ended.
+    /// How often to measure the disk usage of tasks, at least 100ms. Tasks that use more than they
+    /// requested are killed.
     #[arg(
         long,
         env = "TEPUI_CONTAINER_DISK_WATCH_INTERVAL",
@@ -75,23 +75,23 @@ pub(crate) struct IsolationFlags {
         value_parser = watch_interval
     )]
     pub(super) container_disk_watch_interval: Duration,
-    /// The directory for containers in the host's cgroups.
+    /// The parent cgroup of all containers.
     #[arg(long, env = "TEPUI_CGROUPS_ROOT", default_value = "mesos")]
     pub(super) cgroups_root: String,
-    /// Let containers use no more CPU time than they requested, even if the host is idle.
+    /// Limit containers to the CPU time that they requested, even if the host is idle.
     #[arg(long, env = "TEPUI_CGROUPS_ENABLE_CFS", num_args = 0..=1,
           default_value_t = false, default_missing_value = "true", require_equals = true)]
     pub(super) cgroups_enable_cfs: bool,
-    /// Mesos' other spelling of the default.
+    /// Mesos' negated form of the flag, which selects the default.
     #[arg(
         long = "no-cgroups_enable_cfs",
         hide = true,
         conflicts_with = "cgroups_enable_cfs"
     )]
     pub(super) no_cgroups_enable_cfs: bool,
-    /// Start containers some milliseconds earlier: an agent that is root sets the option
-    /// favordynmods of cgroups, for the whole host and until the next boot. It makes every fork on
-    /// the host slightly slower.
+    /// Start containers a few milliseconds faster. An agent that runs as root sets the cgroup
+    /// option favordynmods for the whole host, until the next boot. This makes every fork on the
+    /// host slightly slower.
     #[arg(long, env = "TEPUI_CGROUPS_FAVORDYNMODS", num_args = 0..=1, action = ArgAction::Set,
           default_value_t = true, default_missing_value = "true", require_equals = true)]
     pub(super) cgroups_favordynmods: bool,
@@ -107,7 +107,7 @@ impl IsolationFlags {
         self.nvidia_gpu_devices.clone().unwrap_or_else(gpus::find)
     }
 
-    /// Finds out what the host allows, and logs what is missing.
+    /// Probes which isolation features the host supports, and logs the missing ones.
     pub(super) fn isolation(
         &self,
         containers: &ContainerFlags,
@@ -130,11 +130,11 @@ impl IsolationFlags {
         });
         if !isolation.missing().is_empty() {
             tracing::warn!(
-                "containers lack protection: {}. 'tepui doctor' prints the cure",
+                "containers lack protection: {}. Run 'tepui doctor' to see how to fix this",
                 isolation.explain_missing()
             );
         }
-        // The warning above tells an agent that is not root enough.
+        // If the agent is not root, the warning above already covers this.
         if geteuid().is_root()
             && let Err(why) = isolation.allows_images()
         {
@@ -142,8 +142,8 @@ impl IsolationFlags {
         }
         if let Some(service) = enclosing_service(&self.cgroups_root) {
             tracing::warn!(
-                "by default, systemd ends the tasks when {service} stops or restarts, because \
-                 the agent may create no cgroup outside of it: run the agent as root"
+                "by default, systemd kills the tasks when {service} stops or restarts, because \
+                 the agent cannot create a cgroup outside the service: run the agent as root"
             );
         }
         isolation.warn_of_exposure();
@@ -152,7 +152,7 @@ impl IsolationFlags {
 }
 
 impl ContainerFlags {
-    /// Where an agent with this work directory has the files of images.
+    /// The directories in which an agent with this work directory stores image files.
     pub(super) fn image_places(&self, work_dir: &Path) -> ImagePlaces {
         let store = self.docker_store_dir.clone();
         ImagePlaces {

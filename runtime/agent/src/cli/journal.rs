@@ -14,8 +14,8 @@ use tokio::sync::Notify;
 /// The size in bytes of an agent's new journal file. The file grows when it is full.
 const JOURNAL_BYTES: u64 = 1 << 20;
 
-/// Opens the journal, and reads all its records. A journal of the release 1cf39c78 is replaced by a
-/// snapshot, in which the agent has these `resources`.
+/// Opens the journal and reads all its records. A journal in format version 1 is replaced by a
+/// snapshot in which the agent has these `resources`.
 pub(super) fn open_journal(
     work_dir: &WorkDir,
     resources: Option<&Resources>,
@@ -34,8 +34,8 @@ pub(super) fn open_journal(
     // The snapshot comes last: until it is durable, the next start repeats these steps.
     end_tasks(work_dir, &checkpoint).map_err(|error| {
         Failure::run(format!(
-            "cannot end the tasks of the release 1cf39c78: {error}; start the agent as the user \
-             that it had then"
+            "cannot stop the tasks started by a release before 0.2.0: {error}; start the agent \
+             as the same user as before"
         ))
     })?;
     let snapshot = Write::Snapshot(Arc::new(checkpoint));
@@ -50,7 +50,7 @@ pub(super) fn open_journal(
 fn records(work_dir: &WorkDir, found: &WalContents) -> Result<Vec<Write>, Failure> {
     let directory = work_dir.checkpoints();
     let remedy = format!(
-        "to start as a new agent, end its tasks and move {} elsewhere. The new agent has no \
+        "to start as a new agent, stop its tasks and move {} elsewhere. The new agent has no \
          reservations and no persistent volumes. Their files stay in {}",
         directory.display(),
         work_dir.root().join("volumes").display()

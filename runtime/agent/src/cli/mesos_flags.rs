@@ -1,7 +1,7 @@
-//! Flags of Mesos' agents that have no effect here.
+//! Mesos agent flags that have no effect in Tepui.
 //!
-//! Harmless ones are accepted with a warning, so that existing command lines work. Those without
-//! which tasks would run differently, or with less protection, are refused with a reason.
+//! Harmless flags are accepted with a warning, so that existing command lines keep working. A flag
+//! is rejected, with a reason, if ignoring it would change how tasks run or weaken their isolation.
 
 use Rule::{Ignored, Only, Refused, Switch};
 use clap::builder::BoolishValueParser;
@@ -26,7 +26,7 @@ const RULES: &[(Rule, &str, &str)] = &[
         Ignored,
         "launcher launcher_dir cgroups_hierarchy cgroups_destroy_timeout \
          systemd_runtime_directory",
-        "the agent finds out what the host allows, and uses all of it",
+        "the agent detects the host's isolation features, and uses all of them",
     ),
     (Ignored, "docker", "the agent connects to --docker_socket"),
     (
@@ -162,7 +162,7 @@ const RULES: &[(Rule, &str, &str)] = &[
     ),
 ];
 
-/// Mesos' isolators whose work the agent does wherever the host allows it.
+/// The Mesos isolators that the agent implements wherever the host supports them.
 const BUILT_IN: &str = "cgroups/all cgroups/cpu cgroups/devices cgroups/mem cgroups/pids disk/du \
     docker/runtime environment_secret filesystem/linux filesystem/posix gpu/nvidia \
     linux/capabilities linux/devices linux/nnp linux/seccomp namespaces/ipc namespaces/pid \
@@ -174,7 +174,8 @@ const ABSENT: &str = "appc/runtime cgroups/blkio cgroups/cpuset cgroups/hugetlb 
     cgroups/net_cls cgroups/net_prio cgroups/perf_event disk/xfs docker/volume filesystem/shared \
     network/port_mapping network/ports volume/csi volume/image";
 
-/// Those of these flags that were given. Their values are not stored, because they may be secret.
+/// The unsupported Mesos flags that were given. Their values are not stored, because they may be
+/// secret.
 #[derive(Clone, Debug)]
 pub(crate) struct MesosFlags {
     /// The name, whether it is accepted, and what the agent does instead.
@@ -246,7 +247,7 @@ impl MesosFlags {
     /// Returns the warnings to log.
     ///
     /// # Errors
-    /// Names all flags that are refused.
+    /// The error lists all flags that are refused.
     pub(super) fn check(&self) -> Result<Vec<String>, String> {
         let mut warnings = Vec::new();
         let mut refusals = Vec::new();

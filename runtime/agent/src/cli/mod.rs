@@ -80,7 +80,7 @@ pub struct Flags {
     /// listed are detected.
     #[arg(long, env = "TEPUI_RESOURCES", default_value = "")]
     pub(crate) resources: String,
-    /// The role for which resources are reserved that name none. * reserves nothing.
+    /// The role to reserve resources for if they specify none. * leaves them unreserved.
     #[arg(long = "default_role", env = "TEPUI_DEFAULT_ROLE", default_value = "*",
           value_parser = Role::new)]
     pub(crate) default_role: Role,
@@ -94,7 +94,7 @@ pub struct Flags {
     #[arg(long = "work_dir", env = "TEPUI_WORK_DIR")]
     pub(crate) work_dir: PathBuf,
     /// How long an executor may take to register after its container has started, before it is
-    /// killed [default: 1mins]. The time for its image and its files does not count.
+    /// killed [default: 1mins]. The time to pull its image and fetch its files does not count.
     #[arg(
         long = "executor_registration_timeout",
         env = "TEPUI_EXECUTOR_REGISTRATION_TIMEOUT",
@@ -132,8 +132,8 @@ pub struct Flags {
         value_parser = duration::parse
     )]
     pub(crate) http_heartbeat_interval: Duration,
-    /// The time between heartbeats to executors. The default is Mesos', because some executors fail
-    /// at events that they do not know.
+    /// The time between heartbeats to executors. The default matches Mesos, because some executors
+    /// fail on unknown events.
     #[arg(
         long = "executor_heartbeat_interval",
         env = "TEPUI_EXECUTOR_HEARTBEAT_INTERVAL",
@@ -150,8 +150,8 @@ pub struct Flags {
         value_parser = Variables::parse
     )]
     pub(crate) executor_environment_variables: Variables,
-    /// The libmesos.so that executors and tasks find in MESOS_NATIVE_JAVA_LIBRARY, or off [default:
-    /// the one beside this program, or else /usr/lib/tepui/libmesos.so, if it exists].
+    /// The libmesos.so to pass to executors and tasks in MESOS_NATIVE_JAVA_LIBRARY, or off
+    /// [default: the one next to this program, or else /usr/lib/tepui/libmesos.so, if it exists].
     #[arg(long, env = "TEPUI_LIBMESOS")]
     pub(crate) libmesos: Option<PathBuf>,
     #[command(flatten)]
@@ -188,13 +188,13 @@ pub struct Flags {
     pub(crate) parent: EndWithParent,
 }
 
-/// The shortest time between heartbeats. If a flag asks for less, this is used.
+/// The minimum heartbeat interval. Shorter values in flags are raised to this.
 const HEARTBEAT_MIN: Duration = Duration::from_millis(100);
 
-/// Runs one agent until a signal stops it.
+/// Runs an agent until a signal stops it.
 ///
 /// # Errors
-/// When a flag is wrong, or the node cannot start or go on.
+/// If a flag is invalid, or the node cannot start or continue.
 pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     flags.wire.apply();
     let info = flags.info()?;
@@ -284,8 +284,8 @@ impl Flags {
         })
     }
 
-    /// Which requests from browsers are allowed. Requests from the masters' web pages are, because
-    /// the web interface also reads data from agents.
+    /// Decides which browser requests are allowed. Requests from the masters' web UI are allowed,
+    /// because it also reads data from agents.
     fn guard(&self) -> Guard {
         let mut names = self.listen.names();
         for address in self.master.addresses() {
@@ -404,11 +404,11 @@ impl Flags {
         }
     }
 
-    /// Starts what watches over containers in the background.
+    /// Starts the background tasks that monitor containers.
     fn watch(&self, containers: &Containers, node: &Handle<AgentNode>) {
         tokio::spawn(containers.clone().remove_docker_orphans());
-        // Executors that do not find the agent end by themselves within this time. If one has not,
-        // the watchdog ends it.
+        // Executors that lose their agent exit within this time. The watchdog kills any that do
+        // not.
         let timeout = self.recovery_timeout + self.config().executor_shutdown_grace;
         tokio::spawn(watchdog::supervise(
             containers.clone(),

@@ -1,33 +1,33 @@
-//! Flags about resources that are lent.
+//! Flags for oversubscription: offering allocated but unused resources as revocable.
 
 use crate::container::oversubscription::{Options, Thresholds};
 use clap::{Args, ValueEnum};
 use std::time::Duration;
 use tepui_mesos::duration;
 
-/// What estimates how much can be lent.
+/// How to estimate the amount of revocable resources.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Estimator {
-    /// What containers have requested, and what they use.
+    /// Compare what containers have requested with what they use.
     Usage,
 }
 
-/// What ends containers with revocable resources.
+/// How to decide when to kill containers with revocable resources.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum QosController {
-    /// The pressure on the host.
+    /// Watch the host's memory pressure and load.
     Pressure,
 }
 
-/// What is lent, and when it is taken back.
+/// How revocable resources are estimated, and when they are revoked.
 #[derive(Clone, Debug, Args)]
 #[command(rename_all = "snake_case")]
 pub(crate) struct OversubscriptionFlags {
-    /// Offer what tasks have requested but do not use, as revocable resources: usage measures all
-    /// containers [default: nothing is lent].
+    /// Offer resources that tasks have requested but do not use as revocable resources. The usage
+    /// estimator measures all containers [default: no oversubscription].
     #[arg(long, env = "TEPUI_RESOURCE_ESTIMATOR")]
     pub(super) resource_estimator: Option<Estimator>,
-    /// How often the masters are told how much can be lent.
+    /// How often to report the amount of revocable resources to the masters.
     #[arg(
         long,
         env = "TEPUI_OVERSUBSCRIBED_RESOURCES_INTERVAL",
@@ -35,11 +35,12 @@ pub(crate) struct OversubscriptionFlags {
         value_parser = duration::parse
     )]
     pub(super) oversubscribed_resources_interval: Duration,
-    /// End tasks with revocable resources if the host needs these: pressure ends them, one by one,
-    /// while memory is short or a load threshold is exceeded [default: they are never ended].
+    /// Kill tasks with revocable resources when the host needs them back. The pressure controller
+    /// kills one task at a time while memory is low or a load threshold is exceeded [default: never
+    /// kill them].
     #[arg(long, env = "TEPUI_QOS_CONTROLLER")]
     pub(super) qos_controller: Option<QosController>,
-    /// The shortest time between the ends of two such tasks. It is at least 5 s.
+    /// The minimum time between killing two tasks with revocable resources, at least 5 s.
     #[arg(
         long,
         env = "TEPUI_QOS_CORRECTION_INTERVAL_MIN",
@@ -47,23 +48,23 @@ pub(crate) struct OversubscriptionFlags {
         value_parser = duration::parse
     )]
     pub(super) qos_correction_interval_min: Duration,
-    /// With --qos_controller: the highest load average of 5 minutes [default: any].
+    /// With --qos_controller: the maximum 5-minute load average [default: no limit].
     #[arg(long, env = "TEPUI_LOAD_THRESHOLD_5MIN", requires = "qos_controller")]
     pub(super) load_threshold_5min: Option<f64>,
-    /// With --qos_controller: the highest load average of 15 minutes [default: any].
+    /// With --qos_controller: the maximum 15-minute load average [default: no limit].
     #[arg(long, env = "TEPUI_LOAD_THRESHOLD_15MIN", requires = "qos_controller")]
     pub(super) load_threshold_15min: Option<f64>,
-    /// With --qos_controller: the lowest share of the memory, from 0.0 to 1.0, that must be
+    /// With --qos_controller: the minimum fraction of memory, from 0.0 to 1.0, that must be
     /// available.
     #[arg(long, env = "TEPUI_MIN_AVAILABLE_MEMORY", default_value_t = 0.05)]
     pub(super) min_available_memory: f64,
 }
 
-/// Processes may wait for memory for this share of the time.
+/// The maximum fraction of time that processes may stall waiting for memory.
 const MEMORY_PRESSURE: f64 = 0.1;
 
 impl OversubscriptionFlags {
-    /// The flags that Mesos always has, by their names.
+    /// The names and values of the flags that Mesos always reports.
     pub(super) fn texts(&self) -> [(&'static str, String); 2] {
         let interval = self.oversubscribed_resources_interval;
         let pause = self.qos_correction_interval_min;

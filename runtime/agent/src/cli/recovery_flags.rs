@@ -7,26 +7,26 @@ use tepui_core::model::AgentInfo;
 use tepui_core::resources::Resources;
 use tepui_node::driver::Handle;
 
-/// How often, and with which pauses, to check whether the agent has registered. Without a leader,
-/// its tasks are ended after half a minute.
+/// How many times, and at what interval, to check whether the agent has registered. Without a
+/// leader, its tasks are killed after half a minute.
 const REGISTRATION_TRIES: usize = 300;
 const REGISTRATION_PAUSE: Duration = Duration::from_millis(100);
 
 /// What to do with the tasks that still run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Recover {
-    /// Continue with them.
+    /// Reconnect to the tasks and keep them running.
     Reconnect,
-    /// End them, remove the agent from its cluster, and exit.
+    /// Kill the tasks, remove the agent from its cluster, and exit.
     Cleanup,
 }
 
-/// Which changes of the agent's description are accepted.
+/// Which changes to the agent's configuration are accepted after a restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Policy {
-    /// None.
+    /// Accept no changes.
     Equal,
-    /// More resources, more attributes, and a first domain.
+    /// Accept additional resources and attributes, and a domain if there was none.
     Additive,
 }
 
@@ -34,22 +34,22 @@ pub(crate) enum Policy {
 #[derive(Clone, Debug, Args)]
 #[command(rename_all = "snake_case")]
 pub(crate) struct RecoveryFlags {
-    /// What to do with the tasks of a previous agent process: reconnect continues with them; cleanup
-    /// ends them, removes the agent from the cluster, and exits.
+    /// What to do with the tasks of a previous agent process: reconnect keeps them running; cleanup
+    /// kills them, removes the agent from the cluster, and exits.
     #[arg(long, env = "TEPUI_RECOVER", default_value = "reconnect")]
     pub(super) recover: Recover,
-    /// Which changes of this agent's resources and attributes are accepted while its tasks may
-    /// still run: equal accepts none, additive accepts more of them.
+    /// Which changes to this agent's resources and attributes are accepted while its tasks may
+    /// still be running: equal accepts none, additive accepts additions.
     #[arg(long, env = "TEPUI_RECONFIGURATION_POLICY", default_value = "equal")]
     pub(super) reconfiguration_policy: Policy,
-    /// Join although a leader has refused this host as a clone, and offer its copies of volumes,
-    /// which may be older. The original must have been marked gone.
+    /// Join even though a leader has rejected this host as a clone, and offer its copies of the
+    /// volumes, which may be out of date. The original agent must have been marked gone.
     #[arg(long, env = "TEPUI_JOIN_WITH_CLONED_VOLUMES")]
     join_with_cloned_volumes: bool,
 }
 
 impl RecoveryFlags {
-    /// The flags by their names in Mesos.
+    /// The values of these flags, under their Mesos names.
     pub(super) fn texts(&self) -> [(&'static str, String); 2] {
         let recover = self.recover.to_possible_value();
         let policy = self.reconfiguration_policy.to_possible_value();
@@ -61,8 +61,8 @@ impl RecoveryFlags {
         })
     }
 
-    /// The description with which the agent starts. To end the tasks of a previous process, it must
-    /// be the previous one. `None` if there is nothing to end.
+    /// The `AgentInfo` to start with. Cleanup must use the previous process's info to kill its
+    /// tasks. `None` if there is nothing to clean up.
     pub(super) fn describe(&self, info: AgentInfo, writes: &[Write]) -> Option<AgentInfo> {
         if self.recover == Recover::Reconnect {
             return Some(info);
@@ -79,14 +79,14 @@ impl RecoveryFlags {
         })
     }
 
-    /// Makes the agent forget its refusal as a clone, if the flag is set. The agent stores the
-    /// result once a leader has accepted it.
+    /// Clears the record that this agent was rejected as a clone, if `--join_with_cloned_volumes`
+    /// is set. The change is stored once a leader has accepted the agent.
     pub(super) fn without_refusal(&self, mut writes: Vec<Write>) -> Vec<Write> {
         if !self.join_with_cloned_volumes {
             return writes;
         }
         let previous = Checkpoint::replay(&writes);
-        // With the original's id, it would take that agent's place, and apps would start on it.
+        // A clone that has the original's ID would replace that agent, and apps would start on it.
         if previous.agent_id.is_none() {
             writes.push(Write::OfCluster {
                 cluster: previous.cluster,
@@ -102,8 +102,8 @@ impl RecoveryFlags {
         (self.recover == Recover::Reconnect).then_some(&info.resources)
     }
 
-    /// Shuts the agent down for good, if that is its only purpose. First gives it time to register,
-    /// so that frameworks are notified of the end of their tasks.
+    /// With `--recover=cleanup`, shuts the agent down permanently. First waits for it to register,
+    /// so that frameworks are notified that their tasks were killed.
     pub(super) async fn clean_up(self, node: Handle<AgentNode>) {
         if self.recover == Recover::Reconnect {
             return;

@@ -8,7 +8,7 @@ use tepui_node::net::listener::{Incoming, accept};
 use tepui_node::net::{FrameRoom, Hello};
 use tokio::net::TcpListener;
 
-/// Runs the node until it ends by itself, or a signal ends it.
+/// Runs the node until it stops or the process receives a signal.
 pub(super) async fn run_until_told(
     signals: &mut Signals,
     node: &Handle<AgentNode>,

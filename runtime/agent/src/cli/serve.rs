@@ -1,4 +1,4 @@
-//! Starts the parts of an agent, in their order.
+//! Starts the components of an agent in the right order.
 
 use super::Flags;
 use super::journal::open_journal;
@@ -88,7 +88,8 @@ pub(super) async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Fa
     let accepting = tokio::spawn(accept_all(listener, frames, served));
     tracing::info!(ip = %flags.listen.ip, port = flags.port, "agent serves");
     tepui_node::cli::notify::ready();
-    // As a task, the loop shares a thread with the connections and executors that wake it.
+    // Spawn the loop as a tokio task, so that it shares a thread with the connections and executors
+    // that wake it.
     let running = tokio::spawn(async move {
         let running = node_loop.run(clock, inputs, progress);
         let ended = run_until_told(&mut signals, &node, running).await;
@@ -100,7 +101,7 @@ pub(super) async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Fa
     finish(flags, &containers, ended).await
 }
 
-/// Gives the journal to the parts that follow it beside the state machine.
+/// Replays the journal into the components that track it in addition to the state machine.
 fn replay(containers: &Containers, writes: &[Write]) -> io::Result<SharedHistory> {
     let settings = containers.settings();
     *settings.history.lock() = AgentHistory::replay(writes);
@@ -137,7 +138,7 @@ impl Flags {
         }
     }
 
-    /// `released` receives the sandboxes of ended containers.
+    /// `released` receives the sandboxes of exited containers.
     fn open_containers(
         &self,
         work_dir: &WorkDir,
@@ -189,7 +190,8 @@ impl Flags {
         hidden.extend(self.containers.secrets_dir.clone());
         hidden.extend(self.isolation.hidden_paths.clone());
         let hidden: io::Result<_> = hidden.iter().map(std::path::absolute).collect();
-        // That file lasts as long as containers do, so tokens stay valid when the agent restarts.
+        // The key file lasts as long as containers do, so tokens stay valid when the agent
+        // restarts.
         let key = ExecutorKey::derive(&fs::read(run_dir.key_file())?);
         Ok(super::Privacy {
             hidden: hidden?,
@@ -198,7 +200,7 @@ impl Flags {
     }
 }
 
-#[allow(clippy::needless_pass_by_value)] // As `map_err` calls it.
+#[allow(clippy::needless_pass_by_value)] // `map_err` passes the error by value.
 fn failed(error: io::Error) -> Failure {
     Failure::run(format!("cannot start: {error}"))
 }

@@ -1,8 +1,8 @@
-//! Which fields of a container's description have an effect on this agent.
+//! Decides which fields of a container's description this agent supports.
 //!
-//! Each [`Isolator`] claims the fields that it serves. A field that Mesos' agents ignore with their
-//! default flags is ignored here as well. Any other field is rejected, with its name in the error:
-//! a task never runs with less than it requested.
+//! Each [`Isolator`] claims the fields that it implements. Fields that a Mesos agent ignores by
+//! default are ignored here too. Any other field is rejected by name, so a task never runs with
+//! less than it requested.
 
 use std::collections::BTreeMap;
 use tepui_mesos::reflect::{Read, Reflect};
@@ -11,27 +11,27 @@ use tepui_mesos::v1;
 /// Something that an agent can do for its containers, if its host and its flags allow it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Ability {
-    /// Own mounts, and with them volumes and secrets in files.
+    /// A private mount namespace, required for volumes and file secrets.
     Volumes,
-    /// Own root file systems.
+    /// A root file system from an image.
     Images,
-    /// Own capabilities.
+    /// A custom set of capabilities.
     Capabilities,
-    /// Own shared memory.
+    /// Private shared memory.
     SharedMemory,
-    /// Own host names.
+    /// A custom hostname.
     HostNames,
     /// Filters for system calls.
     Seccomp,
-    /// Less protection than other containers have. The operator must trust frameworks with it.
+    /// Weaker isolation than the default, which requires that the operator trusts frameworks.
     Trust,
 }
 
 /// The abilities that an agent lacks, each with the reason.
 pub type Missing = BTreeMap<Ability, String>;
 
-/// A part of the agent that serves fields of `ContainerInfo` (`container`) or `CommandInfo`
-/// (`command`). A path includes all fields below it.
+/// A feature of the agent, and the fields of `ContainerInfo` (`container`) or `CommandInfo`
+/// (`command`) that it implements. A path includes all fields below it.
 struct Isolator {
     fields: &'static [&'static str],
     /// Returns why a value of one of these fields is not supported, or `None` if it is.
@@ -148,7 +148,7 @@ const ISOLATORS: [Isolator; 13] = [
             _ => None,
         },
     },
-    // Limits of a task's own within its group, and limits of processes.
+    // Separate limits for a task within its task group, and rlimits.
     Isolator {
         fields: &[
             "container.linux_info.share_cgroups",
@@ -162,7 +162,7 @@ const ISOLATORS: [Isolator; 13] = [
 const IGNORED: [&str; 3] = [
     // Only used with `type: DOCKER`.
     "container.docker",
-    // Plugins choose the addresses, and no plugin knows groups.
+    // CNI plugins choose the addresses, and no plugin supports groups.
     "container.network_infos.ip_addresses",
     "container.network_infos.groups",
 ];
@@ -193,7 +193,7 @@ const MISSING: [(&str, &str); 7] = [
     ("command.environment.variables.secret.reference", NO_SECRET),
 ];
 
-/// Why a secret that the description only names is refused.
+/// The error for a reference to a secret that does not exist.
 const NO_SECRET: &str =
     "the cluster has no such secret, and this agent has no such file in --secrets_dir";
 
@@ -220,7 +220,7 @@ fn treatment(path: &str) -> Option<Treatment> {
 /// description asks for.
 ///
 /// # Errors
-/// Names the first field that is not supported, and why.
+/// The error lists the first field that is not supported, and why.
 pub(crate) fn check(
     missing: &Missing,
     container: Option<&v1::ContainerInfo>,
@@ -314,7 +314,7 @@ mod tests {
         }
     }
 
-    /// What an agent rejects that lacks these abilities.
+    /// The error that an agent without these abilities returns for a description.
     fn refused(missing: &[Ability], text: &str) -> String {
         let container: v1::ContainerInfo = json::decode(text.as_bytes()).unwrap();
         let missing = missing

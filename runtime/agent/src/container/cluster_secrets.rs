@@ -25,7 +25,8 @@ const VARIABLE_BYTES_MAX: usize = 128 * 1024 - 1;
 
 const NEW_LEADER: &str = "cannot get its secrets: the leader has changed since the launch";
 
-/// Why the tasks of a container are dropped instead of failed, if its start has ended with `error`.
+/// If a start failed with `error` because it was interrupted, returns the reason to report its
+/// tasks as dropped instead of failed.
 pub(crate) fn interruption(error: &str) -> Option<Termination> {
     (error == NEW_LEADER).then(|| Termination::new(Reason::MasterDisconnected, error))
 }
@@ -68,7 +69,8 @@ impl Containers {
             if let Err(why) = self.resolve(launch, task_id, command, stop).await {
                 tracing::warn!(task_id = %task.task_id, "a check runs without its secrets: {why}");
             }
-            // The task must go on. Its check inherits its variables of the same names.
+            // The task must keep running. Its check inherits the task's variables with the same
+            // names.
             if let Some(environment) = &mut command.environment {
                 (environment.variables).retain_mut(|one| names(&mut one.secret).is_empty());
             }
@@ -91,8 +93,8 @@ impl Containers {
         Ok(Kind::of_executor(launch, Ok(executor)))
     }
 
-    /// Returns whether the cluster had any. One that it lacks remains a reference, which the code
-    /// that needs its value reports.
+    /// Fills in the values of secrets, and returns whether the cluster had any of them. A missing
+    /// secret stays a reference, and is reported later by the code that needs its value.
     async fn resolve(
         &self,
         launch: &ContainerLaunch,
@@ -144,7 +146,7 @@ impl Containers {
             };
             let why = match answer {
                 Ok(answer) if answer.status.is_success() => {
-                    // The error could quote a value.
+                    // Do not include the parser's error, which could quote a secret.
                     let values = serde_json::from_slice(&answer.body);
                     return values.map_err(|_| String::from("the leader's answer is invalid"));
                 }
@@ -170,7 +172,8 @@ impl Containers {
     }
 }
 
-/// Otherwise a binary value would reach the task changed, or appear in an error of the launch.
+/// Rejects secrets that cannot be environment variables. Otherwise a binary value would reach the
+/// task corrupted, or appear in a launch error.
 fn check_variables(command: Option<&v1::CommandInfo>) -> Result<(), String> {
     let environment = command.and_then(|command| command.environment.as_ref());
     for variable in environment.iter().flat_map(|all| &all.variables) {

@@ -1,5 +1,5 @@
-//! What all programs of a container have in common, also those that start later: checks, and the
-//! sessions of clients.
+//! The settings that all programs in a container share, including checks and client sessions that
+//! start later.
 
 use super::describe::{program, user_of_image};
 use super::launch::Containers;
@@ -15,20 +15,19 @@ use tepui_mesos::{json, v1};
 /// What the programs of a container have in common. It is stored with the container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Common {
-    /// Whether the container has a root file system of its own.
+    /// Whether the container has its own root file system.
     pub has_root: bool,
-    /// Whether it is a container of Docker Engine.
+    /// Whether the container runs in Docker Engine.
     #[serde(default)]
     pub is_docker: bool,
     /// The user of programs that do not name one.
     pub user: User,
-    /// The variables that those of a program's own command replace. There may be secrets in them.
+    /// The base environment, which a program's own variables override. May contain secrets.
     #[serde(with = "super::secrets::encrypted")]
     pub environment: Vec<(String, String)>,
     /// The directory in which programs start.
     pub working_dir: Option<PathBuf>,
-    /// The part of the container's `ContainerInfo` about the rights and limits of programs, in
-    /// JSON.
+    /// The privileges and limits from the container's `ContainerInfo`, as JSON.
     pub restrictions: Option<String>,
     /// The container's network namespace. `None` for the host's.
     pub network: Option<PathBuf>,
@@ -36,7 +35,7 @@ pub struct Common {
     pub has_terminal: bool,
 }
 
-/// The part of a description about the rights and limits of programs.
+/// Extracts the privileges and limits from a container's description.
 pub(super) fn restrictions(info: &v1::ContainerInfo) -> Option<String> {
     let part = v1::ContainerInfo {
         r#type: info.r#type,
@@ -49,11 +48,11 @@ pub(super) fn restrictions(info: &v1::ContainerInfo) -> Option<String> {
 }
 
 impl Containers {
-    /// The record of a program that enters a running container. It has the limits and restrictions
-    /// of the container's first program.
+    /// Builds the spec for a program that joins a running container, with the limits and
+    /// restrictions of the container's main program.
     ///
     /// # Errors
-    /// When the container has ended, or when the command names a user that tasks may not have.
+    /// If the container has exited, or the command specifies a user that tasks may not run as.
     pub(super) fn describe_visit(
         &self,
         file: &PidFile,

@@ -1,4 +1,4 @@
-//! Describes a container for the helper that starts it.
+//! Builds the `ContainerSpec` for the helper process that starts a container.
 
 use super::claims::Ability;
 use super::common::{Common, restrictions};
@@ -22,11 +22,11 @@ use tepui_isolation::spec::{
 };
 use tepui_mesos::v1::tty_info::WindowSize;
 
-/// The container's sandbox, for the helper, which starts there. Tasks can replace the directories
-/// on the way to the sandbox of a nested container, so it has no other name that is safe.
+/// The sandbox as seen by the helper, whose working directory it is. No absolute path is safe,
+/// because tasks can replace the parent directories of a nested container's sandbox.
 pub(super) const OWN_SANDBOX: &str = ".";
 
-/// The files of the host that tell a container how to use the host's network.
+/// The host's network configuration files, for containers that use the host's network.
 const OF_NETWORK: [&str; 3] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
 
 /// The longest host name in Linux. The id of a container may be longer.
@@ -36,7 +36,7 @@ const HOSTNAME_BYTES_MAX: usize = 64;
 const HOSTS_BYTES_MAX: usize = 32 << 10;
 
 impl Containers {
-    /// The record of a container.
+    /// Builds the spec of a container.
     pub(super) fn describe(
         &self,
         order: &Order<'_>,
@@ -78,7 +78,7 @@ impl Containers {
         Ok(spec)
     }
 
-    /// The record of a container that does not enter another one.
+    /// Builds the spec of a container that does not join another one.
     fn describe_new(
         &self,
         order: &Order<'_>,
@@ -110,7 +110,7 @@ impl Containers {
         spec.program.environment.extend(fixed);
         if let Some(root) = &parts.root {
             self.add_root(&mut spec, order, root);
-            // A nested container without limits of its own has those of the one around it.
+            // A nested container without its own limits shares those of its parent.
             let mut groups = parts.group.iter().chain(order.outer.group);
             spec.mounts
                 .extend(groups.find_map(Group::view).unwrap_or_default());
@@ -167,8 +167,8 @@ impl Containers {
         }
     }
 
-    /// Sets the program, its user and its restrictions. `variables` are replaced by those of the
-    /// image, and these by those of the command.
+    /// Sets the program, its user and its restrictions. The image's variables override `variables`,
+    /// and the command's variables override both.
     fn set_program(
         &self,
         spec: &mut ContainerSpec,
@@ -201,7 +201,7 @@ impl Containers {
             .as_deref()
             .filter(|path| !path.is_empty());
         let directory = match directory {
-            // A relative one is relative to the image's root, not to a directory of the host.
+            // A relative working directory starts at the image's root, not on the host.
             Some(path) => Path::new("/").join(path),
             None => self.settings().sandbox_directory.clone(),
         };
@@ -246,8 +246,8 @@ impl Containers {
         }));
     }
 
-    /// Mounts the persistent volumes of a container with an own root file system. Others find them
-    /// through links in their sandbox.
+    /// Mounts the persistent volumes of a container that has its own root file system. Other
+    /// containers reach volumes through symlinks in the sandbox.
     fn add_volumes(
         &self,
         spec: &mut ContainerSpec,
@@ -280,8 +280,8 @@ impl Containers {
         Ok(())
     }
 
-    /// Sets the host name of a container, and adds the files in `/etc` by which programs find
-    /// others in their network.
+    /// Sets a container's hostname, and adds its `/etc/hosts`, `/etc/hostname` and
+    /// `/etc/resolv.conf`.
     fn add_network_files(
         &self,
         spec: &mut ContainerSpec,
@@ -304,7 +304,7 @@ impl Containers {
             let Some(root) = &parts.root else {
                 return Ok(());
             };
-            // Copies, as in Docker: programs in images change these files.
+            // Use copies, as Docker does, because programs in images modify these files.
             for path in OF_NETWORK.into_iter().filter(|path| is_on_host(path)) {
                 let text =
                     std::fs::read(path).map_err(|error| format!("cannot read {path}: {error}"))?;
@@ -333,7 +333,8 @@ impl Containers {
             if let Some(root) = &parts.root {
                 add_file(spec, root, path, text.as_bytes())?;
             } else if is_on_host(path) {
-                // A file that the host lacks cannot be covered, and is not created there.
+                // A file that is missing on the host cannot be mounted over, and the agent does not
+                // create it.
                 let target = path.into();
                 spec.mounts.push(Mount::Text { target, text });
             }
@@ -389,7 +390,7 @@ fn entries_of_host() -> String {
         return String::new();
     }
     if bytes.len() == HOSTS_BYTES_MAX {
-        // A part of a line could give an address to the wrong name.
+        // Cut at a line break: a partial line could map an address to the wrong name.
         bytes.truncate(
             bytes
                 .iter()
@@ -400,8 +401,8 @@ fn entries_of_host() -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// The program that Docker Engine runs without a shell: the image's entrypoint with all that
-/// the task says, or with the image's own arguments.
+/// The program that Docker Engine would run without a shell: the image's entrypoint with the task's
+/// command and arguments, or else with the image's default arguments.
 fn as_docker_runs(
     config: &Config,
     value: Option<&str>,
@@ -425,13 +426,13 @@ fn as_docker_runs(
     })
 }
 
-/// The user of this name in an image. Images without a list of users have a root nevertheless.
+/// The image's user with this name. `root` exists even in images without `/etc/passwd`.
 pub(super) fn user_of_image(name: &str) -> spec::User {
     let name = if name == "root" { "" } else { name };
     spec::User::OfImage(name.to_owned())
 }
 
-/// The size of a terminal. The default is that of the first ones.
+/// The requested terminal size, or the traditional default.
 pub fn size_of(size: Option<&WindowSize>) -> TerminalSize {
     let short = |number: Option<u32>, default| {
         number.map_or(default, |number| u16::try_from(number).unwrap_or(u16::MAX))

@@ -1,5 +1,5 @@
-//! Directories in which tasks can replace anything by a link at any time. The agent may be root, so
-//! it works relative to opened directories there, and follows no links.
+//! Safe access to directories in which a task can replace any entry with a symlink at any time. The
+//! agent may be root, so it uses directory descriptors and never follows symlinks.
 
 use super::user::User;
 use rustix::fs::{AtFlags, CWD, Mode, OFlags, chmodat, mkdirat, openat};
@@ -29,7 +29,7 @@ pub fn enter_directory(around: impl AsFd, name: impl Arg) -> Result<OwnedFd, Err
     openat(around, name, flags, Mode::empty())
 }
 
-/// As [`enter_directory`], but refuses a directory on which something is mounted: a task that is
+/// Like [`enter_directory`], but refuses a directory on which something is mounted: a task that is
 /// root can mount any directory of the host in its sandbox.
 ///
 /// # Errors
@@ -48,11 +48,11 @@ fn mount_id(directory: &OwnedFd) -> io::Result<String> {
     let info = fs::read_to_string(path)?;
     let id = info.lines().find(|line| line.starts_with("mnt_id:"));
     id.map(str::to_owned)
-        .ok_or_else(|| io::Error::other("the kernel does not tell mounts apart"))
+        .ok_or_else(|| io::Error::other("the kernel does not report mount IDs"))
 }
 
-/// A path to an open directory or file, for as long as it is open, even if it was moved. Only this
-/// process can use the path, and a child until it starts its program.
+/// A `/proc` path to an open directory or file, valid while it stays open, even if it is moved.
+/// Only this process, or a child before `exec`, can use the path.
 #[must_use]
 pub fn path_of(directory: &impl AsRawFd) -> PathBuf {
     PathBuf::from(format!("/proc/self/fd/{}", directory.as_raw_fd()))
@@ -61,16 +61,16 @@ pub fn path_of(directory: &impl AsRawFd) -> PathBuf {
 /// Gives the owner of an open directory all permissions.
 ///
 /// # Errors
-/// When the host refuses.
+/// If a system call fails.
 pub fn unlock(directory: &OwnedFd) -> Result<(), Errno> {
     chmodat(CWD, path_of(directory), Mode::RWXU, AtFlags::empty())
 }
 
-/// Opens the directory around `path`, which is relative to a sandbox, and creates the missing ones
-/// on the way. Also returns the last part of `path`.
+/// Opens the parent directory of `path`, which is relative to a sandbox, creating missing
+/// directories. Also returns the last component of `path`.
 ///
 /// # Errors
-/// When `path` leads out of the sandbox, or the disk refuses.
+/// If `path` escapes the sandbox, or an I/O operation fails.
 pub(crate) fn open_around<'a>(
     sandbox: &Path,
     path: &'a str,
@@ -85,7 +85,7 @@ pub(crate) fn open_around<'a>(
         }
     }
     let name = parts.pop().ok_or("it has no path in the sandbox")?;
-    let failed = |error: Errno| format!("cannot open the directory around '{path}': {error}");
+    let failed = |error: Errno| format!("cannot open the parent directory of '{path}': {error}");
     let mut directory = File::open(sandbox).map_err(|error| error.to_string())?;
     for part in parts {
         // The mode that `fs::create_dir` uses.

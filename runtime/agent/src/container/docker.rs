@@ -1,7 +1,7 @@
-//! Command tasks with `type: DOCKER`, through Docker Engine.
+//! Runs command tasks with `type: DOCKER` in Docker Engine.
 //!
-//! The engine's containers survive the agent's restarts. As far as the rest of the agent is
-//! concerned, such a container is the tree of its first process, which another process has started.
+//! The engine's containers survive agent restarts. The rest of the agent treats such a container as
+//! a process tree whose root was started by another process.
 
 mod grace;
 mod removal;
@@ -47,14 +47,14 @@ use tokio::task::JoinSet;
 const RESUME_TRIES: u32 = 60;
 const RESUME_PAUSE: Duration = Duration::from_secs(1);
 
-/// How long the end of a task is held back for its exit status and its last output, if it was
-/// stopped while the engine did not answer.
+/// How long to wait for the exit status and last output of a task that was stopped while the engine
+/// was unresponsive.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A request to the engine, and the logins that the task has fetched for its image.
+/// The container to create, and the registry credentials that the task has fetched for its image.
 type Request = (Container, Option<Credentials>);
 
-/// The agent's use of Docker Engine.
+/// The agent's connection to Docker Engine, and its containers there.
 #[derive(Debug)]
 pub struct Docker {
     engine: Engine,
@@ -66,8 +66,8 @@ pub struct Docker {
     records: PathBuf,
     /// The containers that are still in the engine.
     running: Mutex<BTreeMap<String, Running>>,
-    /// The containers that this agent has requested from the engine. After a request has failed,
-    /// the engine may have the container nevertheless.
+    /// The containers that this agent has asked the engine to create. A container may exist even if
+    /// the request failed.
     requested: Mutex<BTreeSet<String>>,
     /// The removals that are in progress, and some that have ended.
     removals: Mutex<JoinSet<()>>,
@@ -105,7 +105,7 @@ impl Docker {
         }
     }
 
-    /// Checks that an engine listens. It may still hang.
+    /// Checks that the engine accepts connections. It may still be unresponsive.
     fn reach(&self) -> Result<(), String> {
         if self.engine.is_healthy() {
             return Ok(());
@@ -132,18 +132,18 @@ impl Docker {
 }
 
 impl Containers {
-    /// What runs instead of a container of Docker Engine, if there is no engine: the image in a
-    /// container of the agent's own. `None` if an engine is there.
+    /// The fallback when there is no Docker Engine: the same image in one of the agent's own
+    /// containers. `None` if the engine is available.
     ///
     /// # Errors
-    /// When the description asks for something that only the engine can do.
+    /// If the description requires a feature that only the engine has.
     pub(super) fn without_engine(&self, id: &str, kind: &Kind) -> Result<Option<Kind>, String> {
         let docker = self.settings().docker.as_ref();
-        // The engine's container goes on while the engine is away. The task must not run twice.
+        // A container keeps running while the engine is down, and the task must not run twice.
         if docker.is_some_and(|docker| docker.may_have_started(id)) {
             return Ok(None);
         }
-        let unused = || Err(String::from("--containerizers does not name it"));
+        let unused = || Err(String::from("--containerizers does not include it"));
         let Err(why) = docker.map_or_else(unused, |docker| docker.reach()) else {
             return Ok(None);
         };
@@ -154,7 +154,7 @@ impl Containers {
     /// Starts a command task through Docker Engine.
     ///
     /// # Errors
-    /// Says why it cannot be started.
+    /// The error explains why it cannot be started.
     pub(super) async fn start_docker(
         &self,
         launch: &Arc<ContainerLaunch>,
@@ -217,7 +217,7 @@ impl Containers {
         Ok(container)
     }
 
-    /// Makes the sandbox, the request to the engine, and the limits of the output.
+    /// Creates the sandbox, and builds the engine request and the output limits.
     fn describe_docker(
         &self,
         launch: &ContainerLaunch,
@@ -316,7 +316,7 @@ impl Containers {
             history.set_networks(&launch.container_id, vec![shown]);
         }
         let file = PidFile {
-            // A container that has ended already has no process.
+            // A container that has exited already has no process.
             pid: process.as_ref().map_or(0, |process| process.pid),
             start_ticks: process.as_ref().map_or(0, |process| process.start_ticks),
             boot_id: proc_fs::boot_id().map_err(|error| error.to_string())?,
@@ -333,7 +333,7 @@ impl Containers {
         }
     }
 
-    /// Continues with a container that a previous agent has started.
+    /// Resumes monitoring a container that a previous agent started.
     pub(super) async fn resume_docker(
         &self,
         id: &str,
@@ -350,7 +350,8 @@ impl Containers {
             let sandbox = docker.sandbox(id, &file.fields.sandbox);
             match docker.engine.resume(id, sandbox).await {
                 Ok(running) => break running,
-                // The engine may be starting, too. While it is away, its containers may go on.
+                // The engine may also be starting. Its containers can keep running while it is
+                // down.
                 Err(error)
                     if is_temporary(&error)
                         && (tries < RESUME_TRIES || file.process().is_some()) =>
@@ -366,8 +367,8 @@ impl Containers {
     }
 }
 
-/// Lets the volumes that name a persistent one by its path in the sandbox mount its directory. The
-/// engine would find only an empty mount point in the sandbox.
+/// Redirects volumes that refer to a persistent volume by its sandbox path to the volume's real
+/// directory. The engine would otherwise mount the empty mount point in the sandbox.
 fn lead_into(found: &volumes::VolumeMount<'_>, info: &mut v1::ContainerInfo) {
     // With a driver, a relative path is the name of one of its volumes.
     let has_driver = (info.docker.iter()).any(|docker| docker.volume_driver.is_some());
@@ -411,7 +412,7 @@ fn logins_in(prepared: &Prepared, kind: &Kind) -> Result<Option<Credentials>, St
     Ok(fetched_logins(&prepared.sandbox, &output))
 }
 
-/// What Docker Engine cannot do, although the description asks for it. Mesos ignores these fields.
+/// Rejects the fields that Docker Engine cannot apply. Mesos ignores these fields.
 fn check(info: &v1::ContainerInfo) -> Result<(), String> {
     let unsupported = [
         ("linux_info", info.linux_info.is_some()),
@@ -420,13 +421,13 @@ fn check(info: &v1::ContainerInfo) -> Result<(), String> {
     ];
     if let Some((field, _)) = unsupported.iter().find(|(_, is_set)| *is_set) {
         return Err(format!(
-            "container.{field}: Docker Engine does not know it, use the parameters of 'docker'"
+            "container.{field}: Docker Engine does not support it, use the parameters of 'docker'"
         ));
     }
     Ok(())
 }
 
-/// The allowed directories around the host paths of a container's volumes.
+/// The allowed directories that contain the host paths of a container's volumes.
 fn allowed_directories(
     info: &v1::ContainerInfo,
     settings: &Settings,
@@ -470,7 +471,7 @@ fn is_temporary(error: &Error) -> bool {
     }
 }
 
-/// Waits for the end of a container in the background.
+/// Waits for a container to exit in the background.
 fn follow(id: &str, file: &PidFile, running: Running) -> TaskContainer {
     let (end, ended) = watch::channel(None);
     let container = TaskContainer {
@@ -496,7 +497,7 @@ fn follow(id: &str, file: &PidFile, running: Running) -> TaskContainer {
         let limit = over
             .out_of_memory
             .then(|| Termination::new(Reason::ContainerLimitationMemory, over.message));
-        // The executor may have ended.
+        // The executor may have exited.
         let _ = end.send(Some(Ended {
             status: over.status,
             limit,

@@ -1,4 +1,4 @@
-//! Waits for the end of a container, whatever kind it is.
+//! Waits for a container of any kind to exit.
 
 use super::launch::Containers;
 use super::proc_fs::Process;
@@ -13,25 +13,26 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::oneshot;
 
-/// How often, and with which pauses, to check whether the kernel has killed a process after it
-/// reported that memory ran out.
+/// How many times, and at what interval, to check for an OOM kill after the kernel has reported
+/// that memory ran out.
 const KILL_LOOKS: usize = 50;
 const KILL_PAUSE: Duration = Duration::from_millis(2);
 
-/// How long a container runs before its memory is watched. The kernel's watches cost more than many
-/// short programs do. The limit holds from the start, and an earlier kill is still found.
+/// How long a container runs before the agent watches its memory events. Setting up the watch costs
+/// more than many short programs do. The limit applies from the start, and an earlier OOM kill is
+/// still detected.
 const WATCH_DELAY: Duration = Duration::from_millis(100);
 
-/// What is known about a container's first process.
+/// How the agent waits for a container's first process.
 #[derive(Debug)]
 pub(super) enum Watched {
-    /// This process has started it.
+    /// The process is a child of this agent.
     Child(Child),
-    /// A previous agent has started it.
+    /// A previous agent started the process.
     Recovered(Process),
-    /// Docker Engine has started it, and reports its exit status.
+    /// Docker Engine started the process, and reports its exit status.
     Visit(oneshot::Receiver<Option<ExitStatus>>),
-    /// It ended while there was no agent.
+    /// The process exited while no agent was running.
     Gone,
 }
 
@@ -45,9 +46,9 @@ pub struct Ended {
 }
 
 impl Containers {
-    /// Waits for the end of a container, and ends what it left behind. `outer` is the cgroup around
-    /// it, whose limits hold for it too. `within` is called as soon as the first process has ended,
-    /// and returns the containers within this one.
+    /// Waits for a container to exit, and kills its remaining processes. `outer` is the parent
+    /// cgroup, whose limits also apply. `within` is called once the first process has exited, and
+    /// returns the nested containers.
     pub(super) async fn ended(
         &self,
         id: &str,
@@ -68,8 +69,8 @@ impl Containers {
         let status = tokio::select! {
             status = &mut exit => status,
             () = runs_out => {
-                // The kernel may have ended only one process. The others must not go on without it.
-                // As in Mesos, this includes the containers that share the limit.
+                // The OOM killer may have killed only one process, so kill the rest. As in Mesos,
+                // this includes all containers that share the limit.
                 if let Some(outer) = outer.filter(|outer| outer.limitation().is_some()) {
                     kill_group(outer.clone()).await;
                 }
@@ -84,7 +85,8 @@ impl Containers {
             tree.is_populated()
                 .unwrap_or_else(|| self.reaper().has_orphans())
         };
-        // A child that was reaped has left nothing behind if this process has adopted no orphans.
+        // If the child was reaped and this process has adopted no orphans, no processes can be
+        // left.
         if !is_child || left() {
             kill(tree.clone()).await;
         }
@@ -97,8 +99,8 @@ impl Containers {
     }
 }
 
-/// Kills all processes in a cgroup. Other threads do it, because the kernel may take a while to
-/// stop the processes.
+/// Kills all processes in a cgroup. Runs on the blocking pool, because the kernel may take a while
+/// to stop them.
 async fn kill_group(group: Group) {
     let killed =
         tokio::task::spawn_blocking(move || group.kill().map_err(|error| error.to_string())).await;
@@ -107,17 +109,17 @@ async fn kill_group(group: Group) {
     }
 }
 
-/// Removes the cgroup of a container that has ended.
+/// Removes the cgroup of a container that has exited.
 pub(super) fn remove(group: &Group) {
     if let Err(error) = group.remove() {
         tracing::warn!("{error}");
     }
 }
 
-/// As [`remove`], but ends the processes that are still in the group: a nested container whose
-/// start was cancelled is killed in the background.
+/// Like [`remove`], but first kills any remaining processes. A nested container whose launch was
+/// cancelled may still be exiting in the background.
 pub(super) async fn remove_for_certain(group: Group) {
-    /// How long these processes may take to end.
+    /// How long these processes may take to exit.
     const TIMEOUT: Duration = Duration::from_secs(30);
     if group.remove().is_ok() {
         return;
@@ -140,7 +142,7 @@ async fn exit(watched: Watched) -> Option<ExitStatus> {
         Watched::Child(child) => child.exited.await.ok(),
         Watched::Recovered(process) => {
             if let Err(error) = process.gone().await {
-                tracing::warn!(pid = process.pid, %error, "lost sight of a container");
+                tracing::warn!(pid = process.pid, %error, "cannot wait for a container");
             }
             None
         }
@@ -149,8 +151,8 @@ async fn exit(watched: Watched) -> Option<ExitStatus> {
     }
 }
 
-/// Resolves when the kernel has killed a process of a container because memory ran out. Never
-/// resolves if the kernel ends the whole container by itself.
+/// Resolves when the OOM killer has killed one of a container's processes. Never resolves if the
+/// kernel kills the whole container.
 async fn out_of_memory(groups: &[&Group]) {
     let watches = groups
         .iter()
@@ -163,7 +165,7 @@ async fn out_of_memory(groups: &[&Group]) {
         watches.filter_map(|watch| AsyncFd::with_interest(watch, Interest::READABLE).ok());
     let watches: Vec<AsyncFd<OutOfMemory>> = watches.collect();
     let is_killed = || groups.iter().any(|group| group.limitation().is_some());
-    // It may have happened before the agent watched, for example while the agent was restarted.
+    // The kill may have happened before the watch was set up, for example during an agent restart.
     if is_killed() {
         return;
     }
@@ -200,19 +202,19 @@ async fn event(watch: Option<&AsyncFd<OutOfMemory>>) {
 pub(super) async fn kill(tree: Tree) {
     let root = tree.root;
     if let Err(error) = sweeper::kill(tree).await {
-        tracing::error!(pid = root, %error, "a container did not end");
+        tracing::error!(pid = root, %error, "a container did not exit");
     }
 }
 
-/// The end of a container that used too much memory.
+/// The termination reason for a container that used too much memory.
 fn termination(limit: &Limitation) -> Termination {
     let megabytes = limit.memory_bytes as f64 / f64::from(1 << 20);
     let reason = Reason::ContainerLimitationMemory;
     limitation(reason, limit.message.clone(), "mem", megabytes)
 }
 
-/// The end of a container that used too much of a resource, as Mesos reports it. `megabytes` is how
-/// much it used.
+/// The termination reason, in Mesos' format, for a container that exceeded a resource limit.
+/// `megabytes` is its usage.
 pub(super) fn limitation(
     reason: Reason,
     message: String,

@@ -80,7 +80,7 @@ pub(super) fn of_executor(
     variables
 }
 
-/// The variable with the token of a framework's own executor. `None` in an insecure cluster.
+/// The variable with the token of a custom executor. `None` in an insecure cluster.
 pub(super) fn token_of(
     launch: &ContainerLaunch,
     settings: &Settings,

@@ -11,10 +11,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use tepui_isolation::cgroup::Device;
 
-/// What the file of a GPU begins with. Its number follows.
+/// The path of a GPU's device file, without its number.
 const PREFIX: &str = "/dev/nvidia";
 
-/// The devices that all programs need which use a GPU.
+/// The devices that every program needs in order to use a GPU.
 const SHARED: [&str; 3] = ["/dev/nvidiactl", "/dev/nvidia-uvm", "/dev/nvidia-uvm-tools"];
 
 /// The GPUs of a host.
@@ -30,7 +30,7 @@ pub struct Gpus {
 pub(super) type Allocated = BTreeMap<String, BTreeSet<u32>>;
 
 impl Gpus {
-    /// These GPUs, of which some are allocated already, as stored in `file`.
+    /// Manages the GPUs with these numbers, and restores their allocation from `file`.
     #[must_use]
     pub fn open(numbers: &[u32], file: PathBuf) -> Gpus {
         let stored = super::record::read(&file).unwrap_or_else(|error| {
@@ -44,11 +44,11 @@ impl Gpus {
         }
     }
 
-    /// Gives a container this many GPUs. It keeps those that it has until it needs none any more,
-    /// because the agent cannot tell which of them its tasks use.
+    /// Allocates `count` GPUs to a container. The container keeps its current GPUs until it needs
+    /// none, because the agent cannot tell which ones its tasks are using.
     ///
     /// # Errors
-    /// When too few are free, or when the allocation cannot be stored.
+    /// If too few GPUs are free, or the allocation cannot be stored.
     pub(super) fn allocate(&self, id: &str, count: usize) -> Result<(), String> {
         let mut allocated = self.allocated.lock();
         let mut own = allocated.get(id).cloned().unwrap_or_default();
@@ -73,7 +73,7 @@ impl Gpus {
             .map_err(|error| format!("cannot store which GPUs are in use: {error}"))
     }
 
-    /// Takes back the GPUs of containers for which `runs` is false.
+    /// Releases the GPUs of containers for which `runs` is false.
     pub(super) fn release(&self, runs: impl Fn(&str) -> bool) {
         let mut allocated = self.allocated.lock();
         let before = allocated.len();
@@ -185,7 +185,7 @@ mod tests {
         gpus.allocate("b", 1).unwrap();
         let error = gpus.allocate("c", 1).unwrap_err();
         assert_eq!(error, "gpus: 1 are needed, and 0 are free");
-        // Also after a restart of the agent.
+        // The allocation survives a restart of the agent.
         let gpus = Gpus::open(&[0, 1, 2], file);
         assert_eq!(gpus.files("b"), [Path::new("/dev/nvidia2")]);
         gpus.release(|id| id != "a");

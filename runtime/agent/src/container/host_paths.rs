@@ -1,9 +1,9 @@
-//! Which directories of the host tasks may mount, in the agent's own containers and in Docker
+//! Decides which host directories tasks may mount, both in the agent's containers and in Docker
 //! Engine.
 //!
-//! Rules are compared with the text of a path. That is only safe if the path has no link that a
-//! task could have made. So a path is split where the operator's part ends, and both launchers
-//! refuse links in the rest.
+//! Rules are matched against the path as a string. That is only safe if the path contains no
+//! symlink that a task could have created. A path is therefore split after the part that the
+//! operator controls, and both launchers reject symlinks in the rest.
 
 use std::path::{Component, Path, PathBuf};
 use std::str::FromStr;
@@ -41,14 +41,14 @@ impl FromStr for HostPath {
 /// A path that a task may mount.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Allowed {
-    /// An allowed directory around it that no task can replace. Links in its own path are followed.
+    /// An allowed parent directory that no task can replace. Symlinks in this path are followed.
     pub(super) within: PathBuf,
     /// The rest of the path, in which links must be refused.
     pub(super) path: PathBuf,
 }
 
 impl Allowed {
-    /// The whole path, without the operator's links.
+    /// The full path, with the operator's symlinks resolved.
     pub(super) fn real(&self) -> PathBuf {
         let within = self
             .within
@@ -58,10 +58,10 @@ impl Allowed {
     }
 }
 
-/// Finds the rule that allows `path`: the one for the innermost directory.
+/// Finds the most specific rule that allows `path`.
 ///
-/// # Errors When no rule allows the path, or when a writable volume is requested for a read-only
-/// directory.
+/// # Errors
+/// If no rule allows the path, or a writable volume is requested in a read-only directory.
 pub(super) fn allow(rules: &[HostPath], path: &str, is_written: bool) -> Result<Allowed, String> {
     let wanted = Path::new(path);
     if !is_plain(wanted) {
@@ -69,7 +69,7 @@ pub(super) fn allow(rules: &[HostPath], path: &str, is_written: bool) -> Result<
     }
     let around = rules.iter().filter(|rule| wanted.starts_with(&rule.path));
     let depth = |rule: &&HostPath| rule.path.components().count();
-    // Tasks can replace all directories within a writable one, also those that other rules name.
+    // Tasks can replace any directory inside a writable one, even if another rule lists it.
     let writable = around
         .clone()
         .filter(|rule| !rule.read_only)
@@ -81,7 +81,7 @@ pub(super) fn allow(rules: &[HostPath], path: &str, is_written: bool) -> Result<
     })?;
     let start = writable.unwrap_or(rule);
     let rest = wanted.strip_prefix(&start.path).unwrap_or(wanted);
-    // The directory may contain one that tasks may only read.
+    // The directory may contain a subdirectory that is read-only for tasks.
     let mut within = rules.iter().filter(|rule| rule.path.starts_with(wanted));
     if is_written && (rule.read_only || within.any(|rule| rule.read_only)) {
         return Err(format!(

@@ -1,5 +1,4 @@
-//! What separates containers from the host and from each other, as far as the host and the operator
-//! allow it.
+//! Isolates containers from the host and from each other, as far as the host and the flags allow.
 
 mod hidden;
 mod images;
@@ -21,9 +20,9 @@ use tepui_isolation::spec::{self, Capabilities, ContainerSpec, Namespace, Seccom
 /// One protection of a container. All are on by default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Isolator {
-    /// The kernel ends a container that uses more memory than it requested.
+    /// The kernel kills a container that uses more memory than it requested.
     Memory,
-    /// Containers share a busy CPU by what they requested.
+    /// Under load, containers get CPU time in proportion to their requests.
     Cpu,
     /// A container has a limited number of processes and threads.
     Processes,
@@ -33,11 +32,11 @@ pub enum Isolator {
     PidNamespace,
     /// A container has its own shared memory and semaphores.
     IpcNamespace,
-    /// Programs such as `sudo` give a container no further rights.
+    /// Setuid programs such as `sudo` grant no additional privileges.
     NoNewPrivileges,
     /// System calls that only administrators need are refused.
     Seccomp,
-    /// A container that needs more disk space than it requested is ended.
+    /// A container that uses more disk space than it requested is killed.
     Disk,
     /// Root in an image is an ordinary user of the host.
     UserNamespace,
@@ -96,7 +95,7 @@ impl FromStr for Isolator {
 /// The operator's choices.
 #[derive(Debug, Default)]
 pub struct Options {
-    /// The isolators that are switched off.
+    /// The isolators that are disabled.
     pub off: BTreeSet<Isolator>,
     /// The directory for containers in the host's cgroups.
     pub cgroups_root: String,
@@ -114,7 +113,8 @@ pub struct Options {
     pub seccomp_directory: Option<PathBuf>,
     /// Where the files of images are.
     pub images: ImagePlaces,
-    /// Whether the agent may set an option of the whole host, to start containers faster.
+    /// Whether the agent may set the host-wide cgroup option `favordynmods`, to start containers
+    /// faster.
     pub favordynmods: bool,
     /// The absolute paths that tasks must not reach, once the agent has an identity.
     pub hidden: Vec<PathBuf>,
@@ -129,7 +129,7 @@ pub struct Isolation {
     seccomp: Option<Seccomp>,
     /// The filter for containers with images.
     image_seccomp: Option<Seccomp>,
-    /// What `seccomp` does to programs without capabilities, in a shorter form.
+    /// A shorter equivalent of `seccomp` for programs without capabilities.
     plain_seccomp: Option<Seccomp>,
     options: Options,
     /// The isolators that are off, each with the reason.
@@ -137,7 +137,7 @@ pub struct Isolation {
 }
 
 impl Isolation {
-    /// Finds out what the host allows. Blocks for some milliseconds.
+    /// Probes which isolation features the host supports. Blocks for a few milliseconds.
     #[must_use]
     pub fn find(options: Options) -> Isolation {
         let groups = Groups::find(&options.cgroups_root);
@@ -186,7 +186,7 @@ impl Isolation {
         &self.missing
     }
 
-    /// Names the isolators that are off. Those with the same reason are named together.
+    /// Lists the disabled isolators, grouped by reason.
     #[must_use]
     pub fn explain_missing(&self) -> String {
         let mut by_reason: BTreeMap<&str, Vec<String>> = BTreeMap::new();
@@ -243,7 +243,8 @@ impl Isolation {
         self.image_seccomp.clone()
     }
 
-    /// Chooses the form of the usual filter that the kernel compiles faster, if that fits.
+    /// Switches to the shorter form of the default filter, which the kernel compiles faster, if it
+    /// is equivalent for this program.
     pub(super) fn shorten_filter(&self, spec: &mut ContainerSpec) {
         let is_plain = matches!(&spec.user, spec::User::Ids(ids) if ids.uid != 0);
         let is_usual = spec.seccomp.is_some() && spec.seccomp == self.seccomp;
@@ -275,22 +276,22 @@ impl Isolation {
         let user = User::named(name)?;
         if user.is_root() && !self.options.root_tasks {
             return Err(String::from(
-                "tasks cannot run as root on this agent: name another user (an app's 'user', a \
-                 job's 'runAsUser', or --user of 'tepui run' and 'tepui execute'), or start the \
-                 agent with --task_users=root",
+                "tasks cannot run as root on this agent: specify another user (an app's 'user', \
+                 a job's 'runAsUser', or --user of 'tepui run' and 'tepui execute'), or start \
+                 the agent with --task_users=root",
             ));
         }
         // Ids are compared, because an account can have several names.
         let is_same = |name: &&String| User::named(Some(name)).is_ok_and(|it| it.id() == user.id());
         match self.options.denied_users.iter().find(is_same) {
             Some(name) if geteuid().is_root() => Err(format!(
-                "tasks cannot run as {name} on this agent (--denied_users): name another user"
+                "tasks cannot run as {name} on this agent (--denied_users): specify another user"
             )),
             _ => Ok(user),
         }
     }
 
-    /// The parts of a container that all have in common.
+    /// The base spec that all containers share.
     pub(super) fn base(&self) -> ContainerSpec {
         let own = |isolator| match self.has(isolator) {
             true => Namespace::New,
@@ -327,7 +328,7 @@ impl Isolation {
     /// Changes the limits and the GPUs of the running container `id`.
     ///
     /// # Errors
-    /// When too few GPUs are free, or when the kernel refuses.
+    /// When too few GPUs are free, or when a system call fails.
     pub(super) fn update(
         &self,
         id: &str,
@@ -363,20 +364,19 @@ impl Isolation {
         limits
     }
 
-    /// How likely the kernel ends a container with this share first, when the host has no memory
-    /// left. `None` for the usual likelihood.
+    /// The `oom_score_adj` for a container with this share. `None` keeps the default.
     pub(super) fn oom_score_adj(&self, share: &Share) -> Option<i16> {
         let host = rustix::system::sysinfo();
         let limits = self.has(Isolator::Memory).then(|| self.limits(share))?;
         limits.oom_score_adj(host.totalram * u64::from(host.mem_unit))
     }
 
-    /// Creates the cgroup of a container, within that of the container around it, if there is one.
-    /// Without `share` it shares the limits of that container, or has none. Returns `None` if the
-    /// host has no cgroups.
+    /// Creates a container's cgroup, inside its parent's cgroup if it is nested. Without `share`,
+    /// the container shares its parent's limits, or has none. Returns `None` if the host has no
+    /// cgroups.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// If the cgroup cannot be created.
     pub(super) fn group(
         &self,
         id: &str,
@@ -384,7 +384,7 @@ impl Isolation {
         share: Option<&Share>,
     ) -> Result<Option<Group>, String> {
         let limits = share.map(|share| match outer {
-            // Nested containers use the devices of the one around them, also its GPUs.
+            // Nested containers use their parent's devices, including its GPUs.
             Some(_) => Ok(Limits {
                 devices: None,
                 ..self.limits(share)
@@ -419,7 +419,7 @@ pub(crate) fn probe(images: ImagePlaces) -> Support {
 
 /// Lets the watchdog `pid` outlive the agent's service.
 pub(super) fn leave_service(pid: u32) {
-    // The agent warns at its start if it is in a service that nothing can leave.
+    // The agent already warns at startup if no process can leave its service's cgroup.
     if let Err(error) = tepui_isolation::cgroup::leave_service(pid) {
         tracing::debug!("the watchdog stays in the agent's cgroups: {error}");
     }
@@ -429,7 +429,7 @@ fn speed_up(groups: &Groups) {
     match groups.speed_up_entry() {
         Ok(true) => tracing::info!(
             "set the option favordynmods of this host's cgroups until the next boot, to start \
-             containers faster. --cgroups_favordynmods=false leaves it alone"
+             containers faster. Disable this with --cgroups_favordynmods=false"
         ),
         Ok(false) => {}
         Err(error) => tracing::debug!("containers start more slowly: {error}"),

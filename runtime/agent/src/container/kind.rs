@@ -16,17 +16,16 @@ use tepui_mesos::v1::{self, command_info::Uri, executor_info::Type};
 /// The program that an executor runs.
 #[derive(Clone, Debug)]
 pub(super) enum Program {
-    /// The agent's own executor for one command task.
+    /// The built-in executor for one command task.
     Command,
-    /// The agent's own executor for groups of tasks.
+    /// The built-in task group executor of tasks.
     Groups,
-    /// The framework's own executor.
+    /// The custom executor.
     Custom(CommandInfo),
 }
 
-/// The id of the nested container for one task of a group. The agent and the executor both compute
-/// it from the ids of the executor's container and of the task, so it is never sent (FNV-1a, twice,
-/// over both).
+/// The ID of the nested container for a task in a group: two FNV-1a hashes over the executor's
+/// container ID and the task ID. The agent and the executor both compute it, so it is never sent.
 #[must_use]
 pub fn nested_id(container_id: &ContainerId, task_id: &TaskId) -> String {
     let hash = |seed: u64| {
@@ -45,7 +44,7 @@ pub fn nested_id(container_id: &ContainerId, task_id: &TaskId) -> String {
 /// What a container needs from the description of its executor or, for a command task, of the task.
 #[derive(Clone, Debug)]
 pub(super) struct Kind {
-    /// Which program it is.
+    /// The kind of executor.
     pub(super) program: Program,
     /// Files to fetch.
     pub(super) uris: Vec<Uri>,
@@ -53,11 +52,11 @@ pub(super) struct Kind {
     pub(super) container: Option<v1::ContainerInfo>,
     /// The executor's or the task's `CommandInfo`.
     pub(super) command: Option<v1::CommandInfo>,
-    /// The same as the core has it, but with the secrets in its environment.
+    /// The command in the core's model, with the secret values in its environment.
     pub(super) run: Option<CommandInfo>,
     /// The task's own limits.
     pub(super) limits: BTreeMap<String, v1::value::Scalar>,
-    /// Why the description cannot be obeyed as a whole.
+    /// The error, if the description could not be fully decoded.
     pub(super) unreadable: Option<String>,
     /// Whether to join the command and the image's entrypoint as Docker Engine does.
     pub(super) as_docker: bool,
@@ -130,7 +129,7 @@ impl Kind {
             limits: BTreeMap::new(),
             unreadable: lost_secret.then(|| {
                 String::from(
-                    "a secret cannot be decrypted any more, because this host was started again: \
+                    "a secret cannot be decrypted any more, because this host was rebooted: \
                      launch the task again",
                 )
             }),
@@ -150,7 +149,7 @@ pub(crate) fn described(task: &TaskInfo) -> Result<v1::TaskInfo, String> {
     Ok(message)
 }
 
-/// The same for an executor. That of a command task has no description of its own.
+/// Like [`described`], for an executor. A command task's executor has no description of its own.
 pub(super) fn described_executor(launch: &ContainerLaunch) -> Result<v1::ExecutorInfo, String> {
     if launch.command.is_none() {
         return Ok(v1::ExecutorInfo::default());
@@ -161,7 +160,7 @@ pub(super) fn described_executor(launch: &ContainerLaunch) -> Result<v1::Executo
 }
 
 /// Decodes the description of a task or an executor. It is empty if the core's model has all
-/// fields, as for the agent's own executors.
+/// fields, as for the built-in executors.
 ///
 /// # Errors
 /// If the bytes are invalid. Then nothing may run, because it could lack its image or its limits.

@@ -32,10 +32,10 @@ use tokio::sync::{Semaphore, mpsc};
 /// How many reports may wait for the agent's state machine before their senders have to wait.
 const REPORTS_MAX: usize = 1_024;
 
-/// The most containers that are started at the same time. Others wait.
+/// The maximum number of containers that are started at the same time. Others wait.
 const STARTS_MAX: usize = 4;
 
-/// The most containers that fetch files at the same time. Others wait.
+/// The maximum number of containers that fetch files at the same time. Others wait.
 const FETCHES_MAX: usize = 128;
 
 /// A report about a container.
@@ -54,7 +54,7 @@ pub enum Report {
         container_id: ContainerId,
         /// Exit code or 128 + signal, if it could be read.
         status: Option<i32>,
-        /// Describes its end to operators.
+        /// Describes the exit to operators.
         message: String,
         /// Set if the container exceeded a limit.
         limit: Option<Termination>,
@@ -67,7 +67,7 @@ pub struct Containers {
     shared: Arc<Shared>,
 }
 
-/// How many executors can create what their tasks share at the same time.
+/// The number of locks that serialize the creation of executors' shared cgroups and networks.
 const GROUP_TURNS: usize = 61;
 
 #[derive(Debug)]
@@ -114,7 +114,7 @@ impl Containers {
         (containers, received)
     }
 
-    /// Starts the container of a framework's own executor. The outcome is reported.
+    /// Starts the container of a custom executor. The outcome is reported.
     pub fn launch(&self, launch: Arc<ContainerLaunch>) {
         let sandbox = self.settings().work_dir.sandbox(&launch);
         let stop = Stop::default();
@@ -139,7 +139,7 @@ impl Containers {
         });
     }
 
-    /// Starts a framework's own executor.
+    /// Starts a custom executor.
     fn start_executor(
         &self,
         launch: &ContainerLaunch,
@@ -181,8 +181,9 @@ impl Containers {
         Ok((Watched::Child(child), tree))
     }
 
-    /// Runs `work` on a thread that may block. Only a few run at a time: more would slow each other
-    /// down. Fetching files may take long, and must not delay containers that need none.
+    /// Runs `work` on a blocking thread, with limited concurrency because more threads would slow
+    /// each other down. Containers that fetch files have a separate limit, so that they cannot
+    /// delay the others.
     pub(super) async fn in_turn<T: Send + 'static>(
         &self,
         fetches: bool,
@@ -202,9 +203,9 @@ impl Containers {
         done.unwrap_or_else(|panic| Err(panic.to_string()))
     }
 
-    /// Signals a container's program. SIGKILL ends the whole container. Any other signal does so
-    /// too while the container is still being started, or if its executor runs inside the agent.
-    /// False if there is no such container.
+    /// Signals a container's program. SIGKILL kills the whole container. So does any other signal
+    /// while the container is still starting, or if its executor runs inside the agent. Returns
+    /// false if there is no such container.
     #[must_use]
     pub fn signal(&self, container_id: &ContainerId, signal: Signal) -> bool {
         match self.table().get(container_id) {
@@ -223,7 +224,7 @@ impl Containers {
         directories.for_each(|directory| self.disk_usage().forget(&directory));
     }
 
-    /// Kills a container with all its processes; its end is reported.
+    /// Kills all processes of a container. Its exit is reported as a [`Report`].
     pub fn destroy(&self, container_id: &ContainerId) {
         let run = self.table().stop(container_id);
         let containers = self.clone();
@@ -242,7 +243,8 @@ impl Containers {
 
     /// Kills all containers and returns when they are gone.
     pub async fn destroy_all(&self) {
-        /// Ten seconds, a thousand times as long as one container takes to end.
+        /// The rounds add up to ten seconds, about a thousand times as long as one container takes
+        /// to exit.
         const ROUNDS_MAX: usize = 2_000;
         let mut ending = BTreeSet::new();
         for _ in 0..ROUNDS_MAX {
@@ -254,7 +256,7 @@ impl Containers {
             new.for_each(|id| self.destroy(&id));
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
-        tracing::error!("some containers did not end");
+        tracing::error!("some containers did not exit");
     }
 
     /// Returns the reaper, which waits for the children of this process.
@@ -275,7 +277,7 @@ impl Containers {
         &self.shared.settings
     }
 
-    /// Whether `name` is the id of a container that has not ended.
+    /// Whether `name` is the id of a container that has not exited.
     #[must_use]
     pub fn is_in_use(&self, name: &str) -> bool {
         let id = ContainerId::new(name);
@@ -302,7 +304,7 @@ impl Containers {
         &self.shared.terminals
     }
 
-    /// Counts how often the memory of containers is scarce.
+    /// Counts the memory pressure events of containers.
     pub(super) fn pressures(&self) -> &Pressures {
         &self.shared.pressures
     }
@@ -312,8 +314,8 @@ impl Containers {
         &self.shared.disk_usage
     }
 
-    /// Lock this while the cgroup and the networks of an executor are created, which its tasks
-    /// share. Some executors have the same lock, most have not.
+    /// The lock to hold while creating the cgroup and networks that an executor's tasks share.
+    /// Executors are spread over a fixed number of locks.
     pub(super) fn group_turn(&self, id: &ContainerId) -> MutexGuard<'_, ()> {
         let sum: usize = id.as_str().bytes().map(usize::from).sum();
         self.shared.group_turns[sum % GROUP_TURNS].lock()
@@ -337,7 +339,7 @@ impl Containers {
 
     /// Stores the pid of a container's first process, which the agent's API shows. Returns the pid.
     pub(super) fn store_pid(&self, id: &ContainerId, tree: &Tree) -> u32 {
-        // A container that has ended already has no process.
+        // A container that has exited already has no process.
         let pid = tree
             .first_process()
             .map_or(tree.root, |process| process.pid);
@@ -345,7 +347,7 @@ impl Containers {
         pid
     }
 
-    /// Waits for the end of a framework's own executor, and reports it.
+    /// Waits for a custom executor to exit, and reports it.
     pub(super) async fn watch(&self, id: ContainerId, watched: Watched, tree: Tree) {
         let ended = self
             .ended(id.as_str(), &tree, None, watched, Vec::new)
@@ -371,7 +373,7 @@ impl Containers {
         let group = self.table().group(id);
         let sandbox = self.table().close(id);
         let run_dir = &self.settings().run_dir;
-        // Nested containers may have been started since the others were ended.
+        // More nested containers may have started since the others were killed.
         for nested in self.nested().close(id) {
             if !nested.has_ended() {
                 kill(nested.tree).await;
@@ -382,8 +384,8 @@ impl Containers {
             remove_for_certain(group).await;
         }
         self.dismantle(id.as_str()).await;
-        // Delete the container's files last: if the agent ends before that, it needs them after its
-        // restart to find the cgroup. A container that never started has none.
+        // Delete the container's files last: if the agent stops before that, it needs them to find
+        // the cgroup after a restart. A container that never started has none.
         run_dir.forget(id.as_str());
         if let Some(sandbox) = sandbox {
             self.release(sandbox);
@@ -398,7 +400,7 @@ impl Containers {
         .await;
     }
 
-    /// As [`Containers::dismantle_now`], on another thread.
+    /// Like [`Containers::dismantle_now`], on another thread.
     pub(super) async fn dismantle(&self, id: &str) {
         let settings = self.settings();
         let has_gpus = settings.isolation.gpus().count(id) > 0;
@@ -410,18 +412,18 @@ impl Containers {
         }
     }
 
-    /// Passes on the sandbox of an ended container, which is deleted later. Its age counts from
-    /// now.
+    /// Hands the sandbox of an exited container to the disk thread for later deletion. Its age
+    /// counts from now.
     pub(super) fn release(&self, sandbox: PathBuf) {
         // A container that failed early has no sandbox.
         if touch(&sandbox) {
-            // Sending fails only while the agent ends.
+            // Sending fails only while the agent stops.
             let _ = self.settings().ended.send(sandbox);
         }
     }
 
     pub(super) async fn report(&self, report: Report) {
-        // The receiver is gone only while the agent ends.
+        // The receiver is gone only while the agent stops.
         let _ = self.shared.reports.send(report).await;
     }
 }

@@ -12,19 +12,20 @@ pub(super) const INSTALLED: &str = "/usr/lib/tepui/libmesos.so";
 
 const VARIABLE: &str = "MESOS_NATIVE_JAVA_LIBRARY";
 
-/// The Java binding reads this only if [`VARIABLE`] is not set. Mesos' agent sets it too, for
-/// programs in other languages, to which our library offers nothing.
+/// The Java binding reads this only if [`VARIABLE`] is unset. Mesos' agent also sets it for
+/// programs in other languages, which this library does not support.
 const LEGACY_VARIABLE: &str = "MESOS_NATIVE_LIBRARY";
 
 /// Where the agent looks for the library. It looks at each launch, so that a package that is
 /// installed later needs no restart.
 #[derive(Clone, Debug)]
 pub enum Libmesos {
-    /// Nowhere.
+    /// The library is disabled.
     Off,
     /// At the absolute path that the operator has named.
     Named(PathBuf),
-    /// Near the agent's binary, which has this path and owner, and then where the package has it.
+    /// Next to the agent's binary, which has this path and owner, and then at the package's
+    /// location.
     Near(PathBuf, u32),
 }
 
@@ -48,7 +49,7 @@ impl Libmesos {
         let file = path.canonicalize().ok().filter(|path| path.is_file());
         file.map(Libmesos::Named).ok_or_else(|| {
             let path = path.display();
-            format!("--libmesos={path} is no file: give the path of libmesos.so, or off")
+            format!("--libmesos={path} is not a file: give the path of libmesos.so, or off")
         })
     }
 
@@ -59,12 +60,12 @@ impl Libmesos {
             Libmesos::Near(binary, owner) => {
                 let directory = binary.parent()?;
                 let near = match directory.ends_with("usr/bin") {
-                    // The archive, wherever it is unpacked.
+                    // This is the layout of an unpacked release archive.
                     true => directory.with_file_name("lib/tepui/libmesos.so"),
                     false => directory.join("libmesos.so"),
                 };
-                // In a directory such as /tmp, any user could put code there for the tasks of
-                // others.
+                // In a directory such as /tmp, any user could plant code that other users' tasks
+                // would load.
                 let is_trusted = lstat(&near).is_ok_and(|file| [0, *owner].contains(&file.st_uid));
                 let paths = is_trusted.then_some(near).into_iter();
                 paths.chain([INSTALLED.into()]).find(|path| path.is_file())
@@ -72,15 +73,14 @@ impl Libmesos {
         }
     }
 
-    /// The file to mount at [`INSTALLED`] in the image of a command. The command must request it
-    /// by naming that path, because an image may have its own library, or a libc that ours cannot
-    /// use.
+    /// The file to mount at [`INSTALLED`] in a command's image. The command must opt in by
+    /// specifying that path, because an image may have its own library, or an incompatible libc.
     pub(super) fn for_image(
         &self,
         command: &CommandInfo,
         container: Option<&ContainerInfo>,
     ) -> Option<PathBuf> {
-        // The last variable of a name counts.
+        // If a variable is set more than once, the last value wins.
         let (_, path) = (command.environment.iter()).rfind(|(name, _)| name == VARIABLE)?;
         // Docker Engine refuses two mounts at one path.
         let mut volumes = container.iter().flat_map(|info| &info.volumes);
@@ -88,7 +88,8 @@ impl Libmesos {
         (path == INSTALLED && !is_taken).then(|| self.find())?
     }
 
-    /// Gives the library to a container of the agent's own, whose program and root are set.
+    /// Adds the library to one of the agent's own containers. The spec's program and root must
+    /// already be set.
     pub(super) fn add_to(&self, spec: &mut ContainerSpec, order: &Order<'_>) {
         if spec.root.is_some() {
             let file = self.for_image(order.command, order.container);
@@ -145,6 +146,9 @@ mod tests {
         assert_eq!(new("off").unwrap().find(), None);
         assert!(new("Cargo.toml").unwrap().find().unwrap().is_absolute());
         let why = new("/usr/lib").unwrap_err();
-        assert!(why.starts_with("--libmesos=/usr/lib is no file"), "{why}");
+        assert!(
+            why.starts_with("--libmesos=/usr/lib is not a file"),
+            "{why}"
+        );
     }
 }

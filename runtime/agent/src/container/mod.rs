@@ -1,20 +1,21 @@
-//! Containers: their sandboxes, their processes, and the reliable end of all that belongs to them.
+//! Containers: their sandboxes, their processes, and their cleanup.
 //!
-//! - `launch` and `table` manage the containers of executors, `own` those of tasks whose executor
-//!   is part of the agent, and [`nested`] those within others. `prepare` makes their sandboxes.
-//! - `start` starts one container, whatever kind it is, and `end` waits for its end. [`within`]
-//!   runs programs in it.
-//! - `describe` collects what a container consists of: from [`isolation`] and `privileges` what all
-//!   have in common, from `recipe` and `mounts` what its description asks for, from [`roots`] its
-//!   image, and from [`networks`] its networks.
-//! - [`claims`] refuses what this agent cannot do; [`disk`] deletes old sandboxes and images.
-//!   [`oversubscription`] lends what containers do not use.
-//! - In a secure cluster, `privacy` hides the files of others from a container, and executors are
-//!   identified by a [`token`] or by `recognize`. [`ownership`] decides whom containers belong to.
-//! - [`output`] rotates what containers write.
+//! - `launch` and `table` manage the containers of executors. `own` manages those of tasks whose
+//!   executor is built into the agent, and [`nested`] manages nested containers. `prepare` creates
+//!   their sandboxes.
+//! - `start` starts a container of any kind, and `end` waits for it to exit. [`within`] runs
+//!   additional programs in a container.
+//! - `describe` builds a container's spec. [`isolation`] and `privileges` add the common settings,
+//!   `recipe` and `mounts` what the task requests, [`roots`] the image, and [`networks`] the
+//!   networks.
+//! - [`claims`] rejects features that this agent lacks. [`disk`] deletes old sandboxes and images.
+//!   [`oversubscription`] offers unused resources as revocable.
+//! - In a secure cluster, `privacy` hides other tasks' files from a container, and executors are
+//!   identified by a [`token`] or by `recognize`. [`ownership`] determines who owns a container.
+//! - [`output`] rotates stdout and stderr.
 //! - [`run_dir`] and [`pid_file`] store what a restarted agent needs, and `recover` reads it.
-//! - [`tree`] and [`sweeper`] end all processes of a container, [`watchdog`] those of an agent that
-//!   is gone.
+//! - [`tree`] and [`sweeper`] kill all processes of a container. [`watchdog`] kills the containers
+//!   of an agent that has died.
 
 pub mod claims;
 pub(crate) mod cluster_secrets;

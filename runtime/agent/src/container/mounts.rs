@@ -18,28 +18,28 @@ use tepui_mesos::v1;
 use tepui_mesos::v1::volume::source::sandbox_path;
 use tepui_mesos::v1::volume::{Mode as VolumeMode, source};
 
-/// Where a container is, for its volumes.
+/// The context in which a container's volumes are resolved.
 #[derive(Debug)]
 pub(super) struct Place<'a> {
-    /// The open directory of its sandbox on the host.
+    /// A host path to the open sandbox directory.
     pub(super) sandbox: &'a Path,
-    /// Its sandbox as the container sees it.
+    /// The sandbox's path inside the container.
     pub(super) inside: &'a Path,
-    /// The sandbox of the container around it.
+    /// The sandbox of the parent container.
     pub(super) outer: Option<&'a Path>,
     /// The directories of the agent's persistent volumes.
     pub(super) directories: &'a volumes::Directories,
-    /// Its resources, with its persistent volumes.
+    /// The container's resources, including its persistent volumes.
     pub(super) volumes: Option<&'a Resources>,
-    /// The resources of the executor around it.
+    /// The resources of the parent executor.
     pub(super) outer_volumes: Option<&'a Resources>,
-    /// Whether it has a root file system of its own.
+    /// Whether the container has its own root file system.
     pub(super) has_root: bool,
     /// The owner of new directories.
     pub(super) user: &'a User,
-    /// Which directories of the host it may mount.
+    /// The host directories that the container may mount.
     pub(super) host_paths: &'a [HostPath],
-    /// Decides which of them are hidden nevertheless.
+    /// Decides which host paths stay hidden even if `host_paths` allows them.
     pub(super) isolation: &'a Isolation,
 }
 
@@ -128,9 +128,9 @@ impl Place<'_> {
         }))
     }
 
-    /// The persistent volume among `resources` that is at `from` of their sandbox, or the directory
-    /// in it that is there. On the host, the sandbox has only a link or an empty mount point for
-    /// it.
+    /// The mount for `from`, if that sandbox path is a persistent volume in `resources` or lies
+    /// inside one. On the host, the sandbox contains only a symlink or an empty mount point for the
+    /// volume.
     fn of_volume(
         &self,
         resources: Option<&Resources>,
@@ -147,7 +147,8 @@ impl Place<'_> {
             return Ok(None);
         };
         let is_writable = !found.read_only && volume.mode != Some(VolumeMode::Ro);
-        // The executor of a group has no user, so the first task that mounts the directory gets it.
+        // The default executor has no user, so the first task that mounts the directory becomes its
+        // owner.
         let is_roots =
             std::fs::metadata(&found.directory).is_ok_and(|directory| directory.uid() == 0);
         if is_roots && !found.read_only {
@@ -205,7 +206,7 @@ impl Place<'_> {
     }
 
     /// The mount point in the container. A missing one is created in the sandbox. Elsewhere it must
-    /// exist, unless the container has a root file system of its own.
+    /// exist, unless the container has its own root file system.
     pub(super) fn target(&self, path: &str, is_directory: bool) -> Result<PathBuf, String> {
         if path.starts_with('/') {
             return match self.has_root || Path::new(path).exists() {

@@ -1,4 +1,4 @@
-//! The name servers of containers whose networks name none: `--default_container_dns`.
+//! The default DNS servers of containers, from `--default_container_dns`.
 
 use serde::Deserialize;
 use std::fs;
@@ -21,7 +21,7 @@ pub struct NameServers {
 #[serde(deny_unknown_fields)]
 struct Entry {
     network_mode: Mode,
-    /// `None` stands for all networks without an entry of their own.
+    /// `None` stands for all networks without their own entry.
     network_name: Option<String>,
     dns: Dns,
 }
@@ -35,10 +35,10 @@ enum Mode {
 }
 
 impl NameServers {
-    /// Reads addresses with commas between them, Mesos' JSON, or the file with either of them.
+    /// Parses comma-separated addresses, Mesos' JSON format, or a file that contains either.
     ///
     /// # Errors
-    /// When the text is none of these, or names a server that no container can reach.
+    /// If the value is invalid, or lists a server that containers cannot reach.
     pub(crate) fn parse(text: &str) -> Result<NameServers, String> {
         let path = text
             .strip_prefix("file://")
@@ -85,14 +85,14 @@ impl NameServers {
         }
     }
 
-    /// Those for the CNI network of this name.
+    /// The DNS settings for this CNI network.
     pub(super) fn of(&self, network: &str) -> Dns {
         find(&self.mesos, Mode::Cni, Some(network))
             .cloned()
             .unwrap_or_default()
     }
 
-    /// Adds those for a container of Docker Engine to its parameters, unless it has its own.
+    /// Adds the DNS settings to a Docker container's parameters, unless it specifies its own.
     pub(super) fn add_to(&self, info: &mut v1::ContainerInfo) {
         let Some(docker) = &mut info.docker else {
             return;

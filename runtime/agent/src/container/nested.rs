@@ -1,6 +1,6 @@
-//! Containers without an executor: nested into an executor's, or standalone. They are started and
-//! ended through the agent's operator API. They end with the agent, since they serve for debugging
-//! and should leave nothing behind.
+//! Containers without an executor: nested in an executor's container, or standalone. Clients start
+//! and stop them through the agent's operator API. They are meant for debugging, so they stop with
+//! the agent and leave nothing behind.
 
 use super::Containers;
 use super::disk::trash::delete_all;
@@ -44,11 +44,11 @@ pub struct LaunchRequest {
     pub user: String,
     /// Whether the container's input and output go through the agent.
     pub session: bool,
-    /// What it may use. `None` if it shares the limits of the container around it, or has none.
+    /// The container's resources. `None` if it shares its parent's limits, or has none.
     pub share: Option<Share>,
     /// Cancels the start.
     pub stop: Stop,
-    /// The rights that its start needs. Those who enter it later need them too.
+    /// The permissions required to launch the container. Entering it later requires them too.
     pub needs: Arc<Launch>,
 }
 
@@ -61,23 +61,23 @@ pub enum NestedError {
     Exists,
     /// The container still runs.
     Running,
-    /// Anything else.
+    /// Any other failure, with its message.
     Failed(String),
 }
 
 /// A container that was started.
 #[derive(Debug)]
 pub(super) struct Started {
-    /// The name of its files.
+    /// The host-wide ID that names the container's files in the run directory.
     pub(super) id: String,
     pub(super) sandbox: PathBuf,
     pub(super) tree: Tree,
-    /// The cgroup around it, whose limits hold for it too.
+    /// The parent cgroup, whose limits also apply to the container.
     pub(super) outer: Option<Group>,
     pub(super) session: Option<Session>,
-    /// What it may use, if it has limits of its own.
+    /// The container's resources, if it has its own limits.
     pub(super) share: Option<Share>,
-    /// Whether it belongs to a task. Otherwise a client of the API has started it.
+    /// Whether the container belongs to a task. Otherwise an API client started it.
     pub(super) is_task: bool,
     pub(super) watched: Watched,
 }
@@ -136,7 +136,8 @@ impl Nested {
         })
     }
 
-    /// Adds a container, which `start` starts. `stop` cancels the start. Blocks.
+    /// Reserves the name, starts the container with `start`, and adds it to the table. `stop`
+    /// cancels the launch. Blocks.
     pub(super) fn enter(
         &self,
         name: &Name,
@@ -145,11 +146,11 @@ impl Nested {
         start: impl FnOnce() -> Result<Started, String>,
     ) -> Result<Entry, NestedError> {
         self.table().reserve(name, stop)?;
-        // Check this only after the name is reserved: from then on, the start is cancelled when the
-        // container around it ends.
+        // Check the parent only after reserving the name: from then on, the parent's exit cancels
+        // the launch.
         let started = match self.has_parent(name) {
             true => start(),
-            false => Err(String::from("the container around it does not run")),
+            false => Err(String::from("its parent container is not running")),
         };
         let started = started.map_err(|error| {
             self.table().cancel(name);
@@ -172,7 +173,7 @@ impl Nested {
         let own = name.clone();
         tokio::spawn(async move {
             let ended = nested.until_end(&own, started).await;
-            // An error means that no caller waits for the container's end.
+            // An error means that no caller waits for the container's exit.
             let _ = end.send(Some(ended));
         });
         if !is_wanted {
@@ -183,7 +184,7 @@ impl Nested {
         Ok(entry)
     }
 
-    /// Waits for the end of a container, and ends those nested in it.
+    /// Waits for a container to exit, and ends those nested in it.
     async fn until_end(&self, name: &Name, started: Started) -> Ended {
         let Started {
             id,
@@ -210,22 +211,22 @@ impl Nested {
             self.containers.settings().run_dir.forget(&id);
         }
         if name.len() == 1 {
-            // If the sandbox still exists when the agent starts again, it is deleted after a time
-            // that counts from now.
+            // If the sandbox still exists when the agent restarts, its age for deletion counts from
+            // now.
             touch(&started.sandbox);
         }
         ended
     }
 
-    /// Makes room for a container whose name a previous one had.
+    /// Removes an exited container from the table, so that a new one can reuse its name.
     pub(super) fn forget_ended(&self, name: &Name) {
         if self.entry(name).is_ok_and(|entry| entry.has_ended()) {
             self.table().remove(name);
         }
     }
 
-    /// Whether the container around the container `name` runs. True for a standalone container,
-    /// which has none around it.
+    /// Whether the parent of the container `name` is running. Always true for a standalone
+    /// container.
     fn has_parent(&self, name: &[String]) -> bool {
         let around = name.split_last().map_or(name, |(_, around)| around);
         let Some(outermost) = around.first() else {
@@ -246,7 +247,7 @@ impl Nested {
         found
             .ok()
             .and_then(|ended| ended.clone())
-            .ok_or_else(|| NestedError::Failed(String::from("its end was not seen")))
+            .ok_or_else(|| NestedError::Failed(String::from("its exit was not observed")))
     }
 
     /// Signals a container. SIGKILL ends all its processes. Any signal cancels a container that has
@@ -268,7 +269,7 @@ impl Nested {
         Ok(())
     }
 
-    /// Removes an ended container and its sandbox. Blocks.
+    /// Removes an exited container and its sandbox. Blocks.
     ///
     /// # Errors
     /// When it still runs, or when not all of its sandbox can be deleted. Then it can be removed
@@ -320,7 +321,7 @@ impl Nested {
         let entry = self.entry(name);
         let id = match (&entry, name) {
             (Ok(entry), _) => Some(&entry.id),
-            // It may be the container of an executor.
+            // The name may refer to an executor's container.
             (Err(_), [own]) => Some(own),
             (Err(_), _) => None,
         };

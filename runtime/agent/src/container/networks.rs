@@ -38,11 +38,11 @@ impl Children for AgentChildren {
     }
 }
 
-/// The networks that a description names. An entry without a name stands for the host's network.
-/// `resources` are those of the container; a client of the agent has none, and may use all ports.
+/// The networks that a description requests. An entry without a name means the host's network.
+/// `resources` are the container's; API clients have none, and may use any port.
 ///
 /// # Errors
-/// When it maps a port of the host that the container does not have.
+/// If the description maps a host port that is not among the container's resources.
 pub(super) fn requested(
     info: Option<&v1::ContainerInfo>,
     resources: Option<&Resources>,

@@ -1,7 +1,7 @@
-//! The containers of tasks whose executor is part of the agent: command tasks, and groups of tasks.
+//! The containers of tasks whose executor is built into the agent: command tasks and task groups.
 //!
-//! A command task's container is that of its executor. Each task of a group has a container of its
-//! own, which is nested in the executor's.
+//! A command task shares its executor's container. Each task in a group has its own container,
+//! nested in the executor's.
 
 use super::docker;
 use super::end::{Ended, Watched, kill};
@@ -34,15 +34,15 @@ use tokio::sync::watch;
 /// A task's container that was started.
 #[derive(Clone, Debug)]
 pub struct TaskContainer {
-    /// The name of its files.
+    /// The host-wide ID that names the container's files in the run directory.
     pub id: String,
-    /// Its processes.
+    /// The container's processes.
     pub tree: Tree,
-    /// Its directory.
+    /// The container's sandbox.
     pub sandbox: PathBuf,
     /// Set if it is a container of Docker Engine.
     pub docker: Option<Running>,
-    /// Receives how it ended, once none of its processes is left.
+    /// Receives the container's result once all its processes have exited.
     pub ended: watch::Receiver<Option<Ended>>,
 }
 
@@ -59,7 +59,7 @@ impl From<Entry> for TaskContainer {
 }
 
 impl TaskContainer {
-    /// Asks its program to end.
+    /// Asks the container's program to exit.
     pub fn terminate(&self) {
         match self.docker.clone() {
             Some(running) => drop(tokio::spawn(docker::terminate(running, self.tree.clone()))),
@@ -73,8 +73,8 @@ impl TaskContainer {
     }
 }
 
-/// Whether the agent's own executor for groups runs these tasks. `None` for a framework's executor,
-/// which has a container of its own.
+/// Whether the launch is for the built-in task group executor, as opposed to the command executor.
+/// `None` for a custom executor.
 #[must_use]
 pub fn is_for_groups(launch: &ContainerLaunch) -> Option<bool> {
     match Kind::of(launch).program {
@@ -94,7 +94,7 @@ pub fn name_of(launch: &ContainerLaunch, task_id: &TaskId, in_group: bool) -> Na
     }
 }
 
-/// What a task of a group may use, if it has limits of its own.
+/// What a task of a group may use, if it has its own limits.
 fn own_share(task: &TaskInfo, kind: &Kind) -> Option<Share> {
     let linux = kind.container.as_ref()?.linux_info.as_ref()?;
     let has_limits = linux.share_cgroups == Some(false);
@@ -111,7 +111,7 @@ impl Containers {
         in_groups: bool,
     ) {
         if in_groups {
-            // Clients expect a pid. That of a command task's executor is the pid of the task.
+            // Clients expect a PID. A command task's executor reports the task's PID.
             let mut history = self.settings().history.lock();
             history.set_pid(&launch.container_id, std::process::id());
         }
@@ -126,10 +126,10 @@ impl Containers {
             .open(&launch.container_id, sandbox, run, granted);
     }
 
-    /// Creates the sandbox of an executor for groups.
+    /// Creates the sandbox of a task group executor.
     ///
     /// # Errors
-    /// Says why it cannot be created.
+    /// The error explains why it cannot be created.
     pub(crate) async fn prepare_own(&self, launch: &Arc<ContainerLaunch>) -> Result<(), String> {
         let containers = self.clone();
         let launch = Arc::clone(launch);
@@ -141,7 +141,7 @@ impl Containers {
     /// Starts the container of a task. `stop` cancels the start.
     ///
     /// # Errors
-    /// Says why it cannot be started.
+    /// The error explains why it cannot be started.
     pub(crate) async fn start_task(
         &self,
         launch: &Arc<ContainerLaunch>,
@@ -260,18 +260,18 @@ impl Containers {
             })
     }
 
-    /// Takes over the cgroup around a task of a previous agent. Call this before any other task of
-    /// the executor is started, or that task would replace the group.
+    /// Adopts the parent cgroup of a task that a previous agent started. Call this before starting
+    /// any other task of the executor, which would replace the cgroup.
     pub fn resume_outer_cgroup(&self, launch: &ContainerLaunch, previous: &RecoveredContainer) {
         if let Some(outer) = &previous.file.fields.outer {
             self.table().set_group(&launch.container_id, outer.clone());
         }
     }
 
-    /// Continues with the container of a task that a previous agent has started.
+    /// Resumes monitoring the container of a task that a previous agent started.
     ///
     /// # Errors
-    /// When a container of this name runs already.
+    /// If a container with this name is already running.
     pub async fn resume_task(
         &self,
         launch: &ContainerLaunch,
@@ -322,7 +322,7 @@ impl Containers {
         entered.map_err(|error| format!("{error:?}"))
     }
 
-    /// The container of a task, without its limits.
+    /// Builds the launch parameters of a task's container, without its limits.
     fn order<'a>(
         &self,
         launch: &'a ContainerLaunch,
@@ -356,8 +356,8 @@ impl Containers {
         })
     }
 
-    /// The cgroup and the network namespace that the tasks of an executor for groups share. They
-    /// are created for the first task.
+    /// The cgroup and the network namespace that the tasks of a task group executor share. They are
+    /// created for the first task.
     fn surroundings(
         &self,
         launch: &ContainerLaunch,
@@ -396,7 +396,7 @@ impl Containers {
         Ok((group, network))
     }
 
-    /// Waits for the end of a command task's container in the background.
+    /// Waits for a command task's container to exit in the background.
     fn follow(
         &self,
         id: &ContainerId,
@@ -414,7 +414,7 @@ impl Containers {
                 .ended(id.as_str(), &own, None, watched, Vec::new)
                 .await;
             containers.dismantle(id.as_str()).await;
-            // The executor may have ended.
+            // The executor may have exited.
             let _ = end.send(Some(ended));
         });
         TaskContainer {
@@ -426,10 +426,10 @@ impl Containers {
         }
     }
 
-    /// Ends what is left of an executor that was part of this process, and reports its end.
-    /// `status` is `None` if it was stopped.
+    /// Cleans up after a built-in executor, and reports its exit. `status` is `None` if the agent
+    /// stopped it.
     pub async fn close_own(&self, id: &ContainerId, status: Option<i32>) {
-        // Usually its task has ended, and the cgroup is empty.
+        // Usually the executor's task has exited, and the cgroup is empty.
         let is_left = |tree: &Tree| tree.is_populated() != Some(false);
         if let Some(tree) = self.tree(id).filter(is_left) {
             kill(tree).await;

@@ -1,7 +1,7 @@
-//! Whom a container and its sandbox belong to, for the rights of callers.
+//! Determines who owns a container and its sandbox, for permission checks.
 //!
-//! A sandbox outlives the agent's records. So its owners are also stored in an extended attribute
-//! of its directory, which is deleted with it.
+//! A sandbox outlives the agent's records, so its owners are also stored in an extended attribute
+//! of its directory.
 
 use super::launch::Containers;
 use crate::node::history::{AgentHistory, ExecutorEntry, FrameworkEntry};
@@ -19,12 +19,13 @@ use tepui_node::http::amounts::role_of;
 /// The most that file systems such as ext4 store in the attributes of a file.
 const ATTRIBUTE_BYTES_MAX: usize = 4_096;
 
-/// What rights need of a task or an executor. The default belongs to the whole cluster.
+/// The attributes of a task or executor that permission checks need. The default belongs to the
+/// whole cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ownership {
     id: String,
     role: Option<String>,
-    /// The user that it really runs as.
+    /// The user that the task or executor actually runs as.
     pub user: String,
     principal: Option<String>,
 }
@@ -41,8 +42,8 @@ impl Ownership {
     }
 }
 
-/// Only root can change an attribute that is `trusted`. Without root, tasks have the agent's user,
-/// and can read all sandboxes anyway.
+/// The name of the extended attribute. Only root can change `trusted` attributes. If the agent is
+/// not root, tasks run as its user and can read all sandboxes anyway.
 fn attribute() -> &'static str {
     match geteuid().is_root() {
         true => "trusted.tepui.owners",
@@ -51,7 +52,7 @@ fn attribute() -> &'static str {
 }
 
 impl AgentHistory {
-    /// The executor with this container, also if it has ended.
+    /// The executor of this container, even if it has exited.
     #[must_use]
     pub fn run_in(&self, container_id: &str) -> Option<(&FrameworkEntry, &ExecutorEntry)> {
         let completed = self.completed_frameworks.iter().map(|(_, entry)| entry);
@@ -68,13 +69,13 @@ impl AgentHistory {
 }
 
 impl Containers {
-    /// The owners of an executor's container; never none. Its tasks share its sandbox, so a caller
-    /// needs the right to each of them.
+    /// The owners of an executor's container, never empty. Its tasks share the sandbox, so a caller
+    /// needs permission for every one of them.
     #[must_use]
     pub fn owners(&self, info: Option<&FrameworkInfo>, executor: &ExecutorEntry) -> Vec<Ownership> {
         let of_executor = self.user_name(&executor.info.command, info.map_or("", |own| &own.user));
         let ownership = |id: &str, resources: &Resources, command: Option<&CommandInfo>| {
-            // A framework's own executor runs all its tasks itself.
+            // A custom executor runs all its tasks itself.
             let command = if executor.is_custom() { None } else { command };
             let user = command.and_then(|command| command.user.as_deref());
             Ownership {
@@ -109,9 +110,10 @@ impl Containers {
         let Some(owners) = self.recorded_owners(container_id) else {
             return;
         };
-        let bytes = serde_json::to_vec(&owners).expect("text can be written as JSON");
+        let bytes = serde_json::to_vec(&owners).expect("strings serialize to JSON");
         if let Err(error) = setxattr(sandbox, attribute(), &bytes, XattrFlags::empty()) {
-            // Once its record is gone, the sandbox then needs rights to the whole cluster.
+            // Without the attribute, access requires cluster-wide permission once the agent's
+            // record is gone.
             tracing::debug!("cannot store the owners of {}: {error}", sandbox.display());
         }
     }
@@ -122,7 +124,7 @@ impl Containers {
         Some(self.owners(framework.info.as_deref(), executor))
     }
 
-    /// The owners of an open sandbox, by whatever path it was opened; never none.
+    /// The owners of an open sandbox, regardless of the path that opened it. Never empty.
     #[must_use]
     pub fn owners_of_sandbox(&self, sandbox: &OwnedFd) -> Vec<Ownership> {
         let recorded = || {
@@ -139,7 +141,7 @@ impl Containers {
     }
 }
 
-/// The agent runs a program with an empty user as its own, which rights must count as root.
+/// An empty user means the agent's own user, which permission checks must treat as root.
 fn named(user: &str) -> &str {
     if user.is_empty() { "root" } else { user }
 }

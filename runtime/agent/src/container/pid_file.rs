@@ -1,8 +1,8 @@
 //! The file by which a restarted agent finds a container that still runs.
 //!
 //! The container's supervisor writes it before it starts any other process, so a running container
-//! always has its file. [`tepui_isolation::spec::PidFile`] tells what happens if the agent dies
-//! meanwhile.
+//! always has its file. [`tepui_isolation::spec::PidFile`] tells what happens if the agent dies in
+//! the meantime.
 
 use super::common::Common;
 use super::environment::mark;
@@ -18,19 +18,19 @@ use tepui_isolation::cgroup::Group;
 /// What the agent stores about a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fields {
-    /// The container's name in the agent's API: the ids of the containers around it, outermost
-    /// first, and its own.
+    /// The container's name in the agent's API: the ids of the parent containers, outermost first,
+    /// and its own.
     pub name: Vec<String>,
-    /// Its cgroup, if it has one.
+    /// The container's cgroup, if it has one.
     pub group: Option<Group>,
-    /// The cgroup of the container around it, if it is the task of an executor.
+    /// The parent cgroup, if the container is a task of an executor.
     pub outer: Option<Group>,
-    /// Whether the container runs on for a while when its agent ends, so that the restarted agent
-    /// can recover it.
+    /// Whether the container keeps running for a while after its agent stops, so that a restarted
+    /// agent can recover it.
     pub outlives_agent: bool,
     /// The container's directory.
     pub sandbox: PathBuf,
-    /// What programs need that enter it later.
+    /// The settings for programs that join the container later.
     #[serde(default)]
     pub common: Common,
     /// The version of the file.
@@ -53,13 +53,13 @@ pub struct PidFile {
 }
 
 impl PidFile {
-    /// Reads the file; `None` if it is missing, or only announces the container.
+    /// Reads the file. `None` if it is missing, or is only the placeholder of a starting container.
     ///
     /// # Errors
-    /// When the file cannot be read. Its container may run.
+    /// If the file cannot be read. The container may still be running.
     pub(crate) fn read(path: &Path) -> Result<Option<PidFile>, String> {
-        // An announcement is empty while it is written. A power cut can leave only zeros, because
-        // the file is not synced; no container survives that.
+        // A placeholder is empty while it is being written. After a power failure the file may
+        // contain only zeros, because it is not synced, but then the container is gone too.
         let is_record = |bytes: &Vec<u8>| {
             bytes.iter().any(|byte| *byte != 0) && !bytes.starts_with(ANNOUNCED.as_bytes())
         };
@@ -70,7 +70,7 @@ impl PidFile {
     /// Writes the file, for a container that has no supervisor.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// If an I/O operation fails.
     pub(crate) fn write(&self, path: &Path) -> Result<(), String> {
         let bytes = serde_json::to_vec(self).map_err(|error| error.to_string())?;
         let new = path.with_extension("new");

@@ -1,8 +1,8 @@
-//! Directories for executors whose ids are unsafe in paths. The id of a job's task has colons,
-//! which break `PATH` and make, and may have blanks, which break shell lines.
+//! Directories for executors whose IDs are unsafe in paths. The ID of a job's task contains colons,
+//! which break `PATH` and `make`, and may contain spaces, which break shell commands.
 //!
-//! A link is not enough, because programs resolve it. So the executor's directory is
-//! `sandboxes/<plain name>`, and `executors/<id>`, where tools look for it, is a link.
+//! A symlink with a safe name is not enough, because programs resolve it. So the real directory is
+//! `sandboxes/<plain name>`, and `executors/<id>`, where tools look for it, is a symlink.
 
 use ring::digest::{SHA256, digest};
 use std::fs;
@@ -79,10 +79,10 @@ pub(super) fn remove(directory: &Path) -> io::Result<()> {
     // An administrator may have deleted the link.
     let _ = fs::remove_file(executors.join(&id));
     if directory.exists() {
-        // The executor was started again meanwhile, and has found the previous link.
+        // The executor was restarted in the meantime and saw the old link, so restore it.
         link(directory, &id)?;
     }
-    // It has other executors in most cases.
+    // This fails if the directory still has other executors, which is the usual case.
     let _ = fs::remove_dir(executors);
     removed
 }

@@ -41,12 +41,12 @@ impl Containers {
         self.check(kind)?;
         let has_image = image_of(kind.container.as_ref()).is_some();
         let is_docker = docker::is_asked(kind.container.as_ref());
-        // The agent's own executor for groups has no process, so its user does not matter.
+        // The built-in task group executor has no process, so its user does not matter.
         let user = match kind.program {
             Program::Groups => User::default(),
             // Docker Engine confines the users of its containers.
             _ if is_docker => match User::named(Some(&launch.user)) {
-                // Files are fetched with the rights of this user.
+                // Files are fetched with this user's permissions.
                 Ok(user) if user.is_root() && !settings.isolation.trusts_tasks() => {
                     User::numbered(IDS.first)
                 }
@@ -108,7 +108,7 @@ impl Containers {
         if let Some(problem) = &kind.unreadable {
             return Err(problem.clone());
         }
-        // The rest of such a description is about the executor's process, which does not exist.
+        // The other fields describe the executor's process, and this executor has none.
         let has_name = kind
             .container
             .as_ref()
@@ -119,7 +119,7 @@ impl Containers {
             ));
         }
         let missing = &self.settings().missing;
-        // Docker Engine has other abilities.
+        // Docker Engine supports a different set of features.
         let info = kind
             .container
             .as_ref()
@@ -159,7 +159,7 @@ impl Containers {
         fs::create_dir_all(&tasks).map_err(failed)?;
         let link = tasks.join(task.task_id.as_str());
         match symlink(Path::new("../containers").join(&id), link) {
-            // An agent that ended while it started the task has made the link.
+            // The link already exists if a previous agent stopped while launching the task.
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
                 return Err(failed(error));
             }

@@ -1,17 +1,16 @@
-//! Counts how often the memory of containers was scarce. The kernel reports it for cgroups of
-//! version 1 only.
+//! Counts the memory pressure events of containers. Only cgroup v1 reports them.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use tepui_isolation::cgroup::{Group, MemoryPressure};
 
-/// The counters of all running containers, by the names of their files.
+/// The counters of all running containers, by host-wide container ID.
 #[derive(Debug, Default)]
 pub(super) struct Pressures(Mutex<BTreeMap<String, Counters>>);
 
 #[derive(Debug)]
 enum Counters {
-    /// They were not requested from the kernel yet.
+    /// The agent has not subscribed to the events yet.
     Unwatched(Group),
     /// `None` if the host does not report the events.
     Watched(Option<MemoryPressure>),
@@ -32,13 +31,13 @@ impl Pressures {
         if let Some(counters) = self.0.lock().get_mut(id)
             && let Counters::Unwatched(group) = counters
         {
-            // These counters are of use to operators only, so a container runs without them if the
-            // kernel refuses.
+            // The counters are only informational, so the container runs without them if this
+            // fails.
             *counters = Counters::Watched(group.memory_pressure().ok().flatten());
         }
     }
 
-    /// Ends the counters of a container.
+    /// Removes the counters of a container.
     pub(super) fn forget(&self, id: &str) {
         self.0.lock().remove(id);
     }

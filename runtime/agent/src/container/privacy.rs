@@ -25,7 +25,8 @@ impl Containers {
         }
         let info = settings.history.lock().info.clone();
         for directory in info.iter().flat_map(|info| on_other_disks(&info.resources)) {
-            // Only a directory that exists can be covered. A disk that is missing has no volumes.
+            // Only an existing directory can be mounted over. A missing disk has no volumes to
+            // hide.
             if directory.parent().is_some_and(Path::is_dir) {
                 let created = create_passable(&directory);
                 created
@@ -48,7 +49,8 @@ impl Containers {
         let points: Vec<PathBuf> = binds.iter().map(|bind| bind.target.clone()).collect();
         spec.mounts.extend(settings.isolation.covers(&points));
         spec.mounts.extend(binds.into_iter().map(Mount::Bind));
-        // The helper starts in the host's directory, from which `..` leads below the covers.
+        // The helper starts in the host's directory, from which `..` would lead to the hidden
+        // files.
         spec.program.working_dir = Some(order.sandbox.to_owned());
         Ok(())
     }
@@ -76,7 +78,7 @@ impl Containers {
         directories
     }
 
-    /// Makes the volumes of a further task visible to a running executor without an image.
+    /// Makes an additional task's volumes visible to a running executor that has no image.
     pub(super) fn show_volumes(
         &self,
         id: &ContainerId,

@@ -1,4 +1,4 @@
-//! Which rights containers may have: capabilities and filters for system calls.
+//! The privileges that containers may have: capabilities and seccomp filters.
 
 use super::claims::{Ability, Missing};
 use super::isolation::{Isolation, Isolator};
@@ -7,8 +7,8 @@ use std::path::Path;
 use tepui_isolation::launch::Part;
 use tepui_isolation::spec::{Capabilities, ContainerSpec, DockerProfile, IdMap, Seccomp};
 
-/// The ids of this host that the users of images have. They are above all that distributions give
-/// to users, to their own containers, and to services.
+/// The host IDs that image users map to. They are above all ranges that distributions assign to
+/// users, containers and services.
 pub(super) const IDS: IdMap = IdMap {
     first: 2_000_000_000,
     count: tepui_images::ID_COUNT,
@@ -19,7 +19,8 @@ pub(super) const IDS: IdMap = IdMap {
 const HARMLESS: [&str; 1] = ["NET_BIND_SERVICE"];
 
 impl Isolation {
-    /// What the agent cannot do for containers. `images` says why it runs no images.
+    /// The container features that this agent lacks. `images` is the reason why it cannot run
+    /// images, if any.
     #[must_use]
     pub fn abilities(&self, images: Option<String>) -> Missing {
         let support = self.support();
@@ -105,7 +106,11 @@ impl Isolation {
         let path = directory.join(name);
         let text = match is_name {
             true => fs::read(&path).map_err(|error| format!("{}: {error}", path.display()))?,
-            false => return Err(format!("'{name}' is no name of a Seccomp profile")),
+            false => {
+                return Err(format!(
+                    "'{name}' is not a valid name for a Seccomp profile"
+                ));
+            }
         };
         DockerProfile::parse(&text)
             .and_then(|profile| profile.compile(capabilities))

@@ -33,15 +33,15 @@ impl Environment {
 /// One process. Its start time distinguishes it from a later one with the same pid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Process {
-    /// The process' pid.
+    /// The process's pid.
     pub pid: u32,
     /// The pid of the parent process.
     pub parent: u32,
-    /// The number of the process group.
+    /// The process group ID.
     pub group: u32,
-    /// The number of the session.
+    /// The session ID.
     pub session: u32,
-    /// Whether the process has ended and only waits to be reaped.
+    /// Whether the process has exited and only waits to be reaped.
     pub zombie: bool,
     /// When the process started, in clock ticks since the host's boot.
     pub start_ticks: u64,
@@ -129,7 +129,7 @@ impl Process {
         same && pidfd_send_signal(&descriptor, signal).is_ok()
     }
 
-    /// Waits until the process has ended. It need not be a child of this one.
+    /// Waits until the process has exited. It need not be a child of this one.
     ///
     /// # Errors
     /// When the process cannot be observed.

@@ -40,7 +40,7 @@ impl Reaper {
     /// Makes this process adopt its descendants' orphans, and starts to reap.
     ///
     /// # Errors
-    /// When the host refuses.
+    /// If a system call fails.
     pub fn start() -> io::Result<Reaper> {
         set_child_subreaper(Some(Pid::INIT))?;
         let mut children = signal(SignalKind::child())?;
@@ -49,7 +49,7 @@ impl Reaper {
         };
         let reaping = reaper.clone();
         tokio::spawn(async move {
-            // One signal may stand for the end of many children.
+            // Signals are coalesced, so one SIGCHLD can stand for many children.
             while children.recv().await.is_some() {
                 reaping.reap();
             }
@@ -98,7 +98,7 @@ impl Reaper {
             return true;
         };
         threads.flatten().any(|thread| {
-            // If a thread has ended meanwhile, its children are listed under another one.
+            // If a thread has ended in the meantime, its children are listed under another one.
             let children = fs::read_to_string(thread.path().join("children")).unwrap_or_default();
             let mut pids = children.split_ascii_whitespace();
             pids.any(|pid| pid.parse().is_ok_and(|pid| !waiting.contains_key(&pid)))

@@ -1,5 +1,5 @@
-//! What a container's description changes about it: capabilities, namespaces, filters, limits of
-//! processes.
+//! Applies a container's description to its spec: capabilities, namespaces, seccomp filters and
+//! rlimits.
 
 use super::isolation::Isolation;
 use tepui_isolation::spec::{Capabilities, ContainerSpec, Namespace, Rlimit};
@@ -9,11 +9,11 @@ use tepui_mesos::v1::linux_info::IpcMode;
 /// The size of a private `/dev/shm`, unless the description has another.
 const SHM_BYTES: u64 = 64 << 20;
 
-/// The limits of priorities. With higher ones, a task could take the CPU from all others.
+/// The rlimits for scheduling priorities. By raising them, a task could starve all others of CPU.
 const PRIORITIES: [&str; 2] = ["RLMT_NICE", "RLMT_RTPRIO"];
 
-/// The capabilities that have an effect in an image. The kernel checks all others against the
-/// host's users, among whom root of an image has no rights.
+/// The capabilities that have an effect in an image. The kernel checks all others in the host's
+/// user namespace, where the image's root is unprivileged.
 const EFFECTIVE_IN_IMAGES: [&str; 13] = [
     "CHOWN",
     "DAC_OVERRIDE",
@@ -33,7 +33,7 @@ const EFFECTIVE_IN_IMAGES: [&str; 13] = [
 /// Checks that the requested capabilities have an effect in a new container.
 ///
 /// # Errors
-/// Names those that have none.
+/// The error lists those that have none.
 pub(super) fn check_effect(spec: &ContainerSpec, info: &v1::ContainerInfo) -> Result<(), String> {
     const LOW_PORTS: &str = "NET_BIND_SERVICE";
     let linux = if spec.id_map.is_some() {
@@ -47,7 +47,7 @@ pub(super) fn check_effect(spec: &ContainerSpec, info: &v1::ContainerInfo) -> Re
     let Some((mut names, requested)) = linux.map(capabilities).transpose()?.flatten() else {
         return Ok(());
     };
-    // On a network of its own, all users of an image can listen on all ports.
+    // On its own network, all users of an image can listen on all ports.
     let has_network = spec.namespaces.network != Namespace::Shared;
     let works =
         |name: &str| EFFECTIVE_IN_IMAGES.contains(&name) || has_network && name == LOW_PORTS;
@@ -64,10 +64,10 @@ pub(super) fn check_effect(spec: &ContainerSpec, info: &v1::ContainerInfo) -> Re
     ))
 }
 
-/// Applies what a description says about the rights and limits of all programs in a container.
+/// Applies the privileges and limits that a description sets for all programs in a container.
 ///
 /// # Errors
-/// When its parts contradict each other, or when it asks for more than the operator allows.
+/// If the description is contradictory, or requests more than the operator allows.
 pub(super) fn restrict(
     spec: &mut ContainerSpec,
     info: &v1::ContainerInfo,
@@ -111,10 +111,10 @@ pub(super) fn restrict(
     Ok(())
 }
 
-/// Applies what a description says about what a container shares with the host.
+/// Applies a description's settings for sharing namespaces with the host.
 ///
 /// # Errors
-/// When its parts contradict each other.
+/// If the settings contradict each other.
 pub(super) fn separate(spec: &mut ContainerSpec, info: &v1::ContainerInfo) -> Result<(), String> {
     if let Some(name) = info.hostname.as_ref().filter(|name| !name.is_empty()) {
         spec.namespaces.uts = Namespace::New;

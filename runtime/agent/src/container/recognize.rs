@@ -1,5 +1,5 @@
-//! Finds the executor that has opened a connection to the agent, by asking the kernel. Some
-//! executors send no token, and those from before the cluster was secured have none.
+//! Identifies the executor behind a connection by querying the kernel. Some executors send no
+//! token, and those started before the cluster was secured have none.
 
 use super::launch::Containers;
 use super::pid_file::PidFile;
@@ -16,7 +16,7 @@ use tepui_isolation::network::{ClientSocket, client_socket, within};
 const FILES_MAX: usize = 4_096;
 
 impl Containers {
-    /// The processes of a container, also if its start has not returned yet.
+    /// The processes of a container, even if its launch has not returned yet.
     pub(super) fn found_tree(&self, id: &ContainerId) -> Option<Tree> {
         self.tree(id).or_else(|| {
             let file = PidFile::read(&self.settings().run_dir.pid_file(id.as_str()));
@@ -24,7 +24,7 @@ impl Containers {
         })
     }
 
-    /// The containers of the frameworks' own executors. All others are part of the agent.
+    /// The containers of custom executors. All other executors run inside the agent.
     fn custom_executors(&self) -> Vec<ContainerId> {
         let history = self.settings().history.lock();
         let all = history
@@ -35,7 +35,7 @@ impl Containers {
         custom.map(|found| found.container_id.clone()).collect()
     }
 
-    /// The executor that has a socket of the host's network. Blocks.
+    /// The executor that owns this socket in the host's network namespace. Blocks.
     #[must_use]
     pub fn executor_with(&self, socket: ClientSocket) -> Option<ContainerId> {
         let mut undecided = Vec::new();
@@ -71,15 +71,15 @@ impl Containers {
                 let pids = group.processes().into_iter();
                 return pids.map(i32::cast_unsigned).any(has_socket);
             }
-            // Any process can put a container's mark in its environment. The snapshot has no
-            // adopters of orphans, so only the session and the descendants count.
+            // Any process can put a container's marker in its environment. The snapshot is built
+            // without orphan adopters, so only the session and the descendants count.
             let mut members = snapshot.iter_mut().flat_map(|all| all.members(tree));
             members.any(|process| has_socket(process.pid))
         });
         found.map(|(id, _)| id)
     }
 
-    /// The executor that has opened a connection in a network namespace of its own. Blocks.
+    /// The executor that has opened a connection in its own network namespace. Blocks.
     #[must_use]
     pub fn executor_at(&self, from: SocketAddr, to: SocketAddr) -> Option<ContainerId> {
         self.custom_executors().into_iter().find(|id| {
@@ -87,7 +87,7 @@ impl Containers {
                 return false;
             };
             let mut addresses = attached.interfaces.iter().flat_map(|own| &own.addresses);
-            // The address alone is no proof: a neighbour on the same network can send from it.
+            // The address alone proves nothing: another container on the same network can spoof it.
             let ask = || within(&attached.namespace, || client_socket(from, to));
             addresses.any(|own| *own == from.ip().to_canonical())
                 && matches!(ask(), Ok(Ok(Some(_))))

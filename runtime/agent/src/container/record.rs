@@ -18,7 +18,7 @@ const VERSION: u16 = 1;
 pub struct RecordVersion(u16);
 
 impl RecordVersion {
-    /// The version of the files that name none.
+    /// The version assumed for files without a version field.
     pub(super) const fn first() -> RecordVersion {
         RecordVersion(1)
     }

@@ -17,17 +17,17 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// A container that a previous agent has started, and that may have ended since.
 #[derive(Clone, Debug)]
 pub struct RecoveredContainer {
-    /// The name of its files.
+    /// The host-wide ID that names the container's files in the run directory.
     pub id: String,
-    /// What its file says.
+    /// The contents of the container's PID file.
     pub file: PidFile,
 }
 
 impl Containers {
-    /// The containers of a previous agent that outlive it, by their names. All others are ended.
+    /// Finds the previous agent's containers that may outlive it, by name. Kills all others.
     ///
     /// # Errors
-    /// When the files of containers cannot be read.
+    /// If the containers' files cannot be read.
     pub async fn find_recovered(&self) -> io::Result<BTreeMap<Name, RecoveredContainer>> {
         let mut found = BTreeMap::new();
         let files = self.settings().run_dir.all()?;
@@ -47,9 +47,9 @@ impl Containers {
         Ok(found)
     }
 
-    /// Removes what containers have left which no previous agent could remove. Only the plugins of
-    /// networks run on in the background. All else is removed now, because tasks start soon, also
-    /// with the ids of previous containers.
+    /// Removes leftovers that previous agents could not clean up. Only network cleanup continues in
+    /// the background. Everything else is removed now, because tasks start soon and may reuse
+    /// container IDs.
     fn sweep(&self, running: &BTreeMap<Name, RecoveredContainer>) {
         let ids = running.values().map(|previous| previous.id.clone());
         // The tasks of a group use the network of their executor, which has no processes.
@@ -74,8 +74,8 @@ impl Containers {
         drop(tokio::task::spawn_blocking(detach));
     }
 
-    /// Continues to watch the containers of frameworks' own executors, and returns their ids. Those
-    /// that have ended meanwhile are removed.
+    /// Resumes monitoring the containers of custom executors, and returns their IDs. Containers
+    /// that have exited in the meantime are removed.
     pub async fn adopt(&self, previous: BTreeMap<Name, RecoveredContainer>) -> Vec<ContainerId> {
         let mut adopted = Vec::new();
         let mut over = BTreeSet::new();
@@ -107,19 +107,19 @@ impl Containers {
         if let Err(error) = self.settings().run_dir.remove_unused_groups() {
             tracing::warn!("cgroups of previous executors may be left: {error}");
         }
-        // The tasks of an executor that was over have used its network until now.
+        // Detach only now, because an exited executor's tasks were still using its network.
         self.detach_later(|id| over.contains(id) && !self.is_in_use(id));
         adopted
     }
 
-    /// Ends the remaining processes of a container from before the agent's restart, and passes on
-    /// its sandbox for deletion. The caller removes its networks.
+    /// Kills the remaining processes of a container from before the restart, and schedules its
+    /// sandbox for deletion. The caller removes its networks.
     async fn clean_up(&self, previous: &RecoveredContainer) {
         let RecoveredContainer { id, file } = previous;
         if file.is_of_this_boot() {
             let killing = kill(file.tree(id));
             if tokio::time::timeout(TIMEOUT, killing).await.is_err() {
-                tracing::warn!(%id, "a container of a previous run does not end");
+                tracing::warn!(%id, "a container of a previous agent does not exit");
             }
             file.fields.group.iter().for_each(remove);
         }

@@ -10,13 +10,13 @@ use std::str::FromStr;
 use std::time::Duration;
 use tepui_images::{Credentials, Images, PullOptions, Reference};
 
-/// How often an image is requested ahead of its tasks. The pauses double, and add up to 17 minutes.
+/// How many times to try pre-pulling an image. The pauses double, and add up to 17 minutes.
 const TRIES_MAX: u32 = 11;
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 
 /// Where Docker looks for logins in its home directory, which Mesos sets to the sandbox.
 const LOGIN_FILES: [&str; 2] = [".docker/config.json", ".dockercfg"];
-/// More than [`Credentials::parse`] accepts.
+/// A read limit that is larger than what [`Credentials::parse`] accepts.
 const LOGIN_BYTES_MAX: u64 = 2 << 20;
 
 /// The logins that a task has fetched into its sandbox, usually as `docker.tar.gz`. If they cannot
@@ -32,7 +32,7 @@ pub(super) fn fetched_logins(sandbox: &Path, mut output: &File) -> Option<Creden
 }
 
 fn read_logins(sandbox: &Path, name: &str) -> io::Result<Option<Credentials>> {
-    // An archive may contain a pipe, or a link to the logins of the host's root.
+    // An archive could contain a pipe, or a symlink to root's credentials on the host.
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
     let within = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
     let file = match openat2(File::open(sandbox)?, name, flags, Mode::empty(), within) {
@@ -41,7 +41,7 @@ fn read_logins(sandbox: &Path, name: &str) -> io::Result<Option<Credentials>> {
         file => File::from(file?),
     };
     if !file.metadata()?.is_file() {
-        return Err(io::Error::other("it is no plain file"));
+        return Err(io::Error::other("it is not a regular file"));
     }
     let mut text = Vec::new();
     file.take(LOGIN_BYTES_MAX).read_to_end(&mut text)?;
@@ -102,7 +102,7 @@ impl DefaultRegistry {
     }
 }
 
-/// Pulls images one after the other, and prevents their eviction. Never returns.
+/// Pulls images one at a time, and prevents their eviction. Never returns.
 pub async fn pull_ahead(images: Images, mut missing: Vec<Reference>) {
     // Holding an `Image` prevents its eviction.
     let mut held = Vec::new();
@@ -144,7 +144,7 @@ mod tests {
         std::os::unix::fs::symlink(outside.path(), sandbox.path().join(".docker")).unwrap();
         assert!(read(LOGIN_FILES[0]).unwrap_err().contains("links"));
         nix::unistd::mkfifo(&sandbox.path().join("pipe"), nix::sys::stat::Mode::S_IRWXU).unwrap();
-        assert!(read("pipe").unwrap_err().contains("no plain file"));
+        assert!(read("pipe").unwrap_err().contains("not a regular file"));
         std::fs::write(sandbox.path().join(".dockercfg"), logins).unwrap();
         let output = tempfile::tempfile().unwrap();
         let found = fetched_logins(sandbox.path(), &output).unwrap();

@@ -34,7 +34,7 @@ pub struct Roots {
     images: Result<Images, String>,
     /// One directory for each container with an image.
     directory: PathBuf,
-    /// Where these directories go when their containers have ended. It is in the same file system.
+    /// Where these directories go when their containers have exited. It is in the same file system.
     trash: PathBuf,
     /// Images that are never deleted.
     kept: Vec<Reference>,
@@ -45,7 +45,7 @@ pub struct Roots {
 #[derive(Clone, Debug)]
 pub(super) struct RootFs {
     pub(super) image: Image,
-    /// For files of the container that are not in its image.
+    /// The directory for the container's files that are not in its image.
     pub(super) directory: PathBuf,
 }
 
@@ -59,7 +59,7 @@ impl std::fmt::Debug for Roots {
 
 impl Roots {
     /// Opens the store of images. `kept` lists images that are never deleted. Blocks for seconds if
-    /// an earlier agent ended while it pulled images.
+    /// an earlier agent stopped while it pulled images.
     #[must_use]
     pub fn open(
         options: Result<Options, String>,
@@ -85,10 +85,10 @@ impl Roots {
         }
     }
 
-    /// The name of an image, as registries use it.
+    /// The full name of an image, as registries use it.
     ///
     /// # Errors
-    /// When it is no Docker image, or has an invalid name.
+    /// If it is not a Docker image, or its name is invalid.
     pub(crate) fn reference_of(&self, image: &v1::Image) -> Result<Reference, String> {
         self.registry.reference(image_name(image)?)
     }
@@ -96,7 +96,7 @@ impl Roots {
     /// The store of images.
     ///
     /// # Errors
-    /// Says why the agent runs no images.
+    /// The error explains why the agent runs no images.
     pub(crate) fn images(&self) -> Result<&Images, String> {
         self.images.as_ref().map_err(Clone::clone)
     }
@@ -111,7 +111,7 @@ impl Roots {
     /// Blocks. Does nothing if the agent runs no images.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// If an I/O operation fails.
     pub(crate) fn prune(&self, excluded: &[Reference]) -> Result<(), String> {
         let Ok(images) = &self.images else {
             return Ok(());
@@ -193,7 +193,7 @@ impl Roots {
                     }
                 }
                 let now = progress.borrow().clone();
-                // The sandbox's disk may be full. The pull fails then by itself.
+                // The sandbox's disk may be full, in which case the pull fails anyway.
                 let _ = writeln!(output, "Pulling {name}: {now}");
                 due = Instant::now() + PROGRESS_INTERVAL;
             }
@@ -218,13 +218,13 @@ impl Roots {
         Ok(RootFs { image, directory })
     }
 
-    /// Whether the container `id` has a root file system of its own.
+    /// Whether the container `id` has its own root file system.
     pub(super) fn has(&self, id: &str) -> bool {
         self.directory.join(id).exists()
     }
 
     /// The directories with what the container `id` has written outside of its sandbox and volumes,
-    /// if it has a root file system of its own.
+    /// if it has its own root file system.
     pub(super) fn written(&self, id: &str) -> Vec<PathBuf> {
         let directories = [UPPER, ETC].map(|name| self.directory.join(id).join(name));
         directories
@@ -234,7 +234,7 @@ impl Roots {
     }
 
     /// Discards what the container `id` has written outside of its mounts. Its processes must have
-    /// ended.
+    /// exited.
     pub(super) fn remove(&self, id: &str) {
         let around = open_directory(CWD, &self.directory).map_err(io::Error::from);
         let removed = around.and_then(|around| discard(&around, id.as_ref(), &self.trash));
@@ -264,10 +264,10 @@ impl Roots {
     }
 }
 
-/// The name of an image, as it was written.
+/// The name of an image, as the task specified it.
 ///
 /// # Errors
-/// When it is no Docker image.
+/// If it is not a Docker image.
 pub(crate) fn image_name(image: &v1::Image) -> Result<&str, String> {
     if image
         .r#type
@@ -280,7 +280,7 @@ pub(crate) fn image_name(image: &v1::Image) -> Result<&str, String> {
 }
 
 impl RootFs {
-    /// The record of this root file system.
+    /// The spec of this root file system.
     pub(super) fn record(&self) -> Root {
         Root::Overlay {
             layers: self.image.layers.clone(),

@@ -1,6 +1,6 @@
-//! The directory with the files of running containers. It is on a file system that does not survive
-//! a reboot, as the containers do not. It also outlives the agent's work directory, so that the
-//! containers of an agent end even if its work directory is deleted.
+//! The run directory, which holds the files of running containers. Like the containers, it does not
+//! survive a reboot. It does outlive the work directory, so that an agent's containers can be
+//! killed even after its work directory is deleted.
 
 use super::pid_file::PidFile;
 use rustix::process::geteuid;
@@ -35,30 +35,30 @@ const KEY: &str = "key";
 /// The file with the GPUs of each container.
 const GPUS: &str = "gpus";
 
-/// What the file of a container begins with that is being started.
+/// The prefix of the placeholder file of a container that is starting.
 pub(super) const ANNOUNCED: &str = "starting in ";
 
-/// The ending of files with exit statuses. The ids of containers have no dots.
+/// The extension of exit status files. Container IDs contain no dots.
 const STATUS: &str = "status";
 
-/// The ending of files that mark containers as being killed.
+/// The extension of files that mark a container as being killed.
 const KILLED: &str = "killed";
 
-/// The endings of a container's files while they are written.
+/// The extensions of a container's files while they are being written.
 const UNFINISHED: [&str; 2] = ["new", "status.new"];
 
-/// How long a supervisor may take to replace the announcement of its container, and how often to
-/// check whether it has.
+/// How long a supervisor may take to replace its container's placeholder file, and how often to
+/// check.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(60);
 const CLAIM_POLL: Duration = Duration::from_millis(2);
 
-/// How long the processes of a container may take to end that was being started.
+/// How long to wait for the processes of a half-started container to exit.
 const UNDO_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The files of the containers in a directory.
 #[derive(Debug, Default)]
 pub struct ContainerFiles {
-    /// By the containers' ids.
+    /// The PID files, each with its container's ID.
     pub found: Vec<(String, PidFile)>,
     /// A message for each file that cannot be read. Its container may run, and is left alone.
     pub unreadable: Vec<String>,
@@ -89,7 +89,7 @@ impl RunDir {
     /// # Errors
     /// When a directory cannot be created.
     pub fn take(work_dir: &Path, given: Option<&Path>) -> io::Result<(RunDir, File)> {
-        /// The watchdog of a previous agent may delete the directory, but not this many times.
+        /// How often to retry if a previous agent's watchdog deletes the directory concurrently.
         const TRIES: usize = 10;
         let take = || {
             let run_dir = RunDir::create(work_dir, given)?;
@@ -109,7 +109,7 @@ impl RunDir {
     fn create(work_dir: &Path, given: Option<&Path>) -> io::Result<RunDir> {
         let work_dir = work_dir.canonicalize()?;
         let link = work_dir.join(LINK);
-        // Helpers start in other directories.
+        // Make the path absolute, because helper processes have other working directories.
         let given = given.map(std::path::absolute).transpose()?;
         let all = given
             .as_deref()
@@ -194,15 +194,15 @@ impl RunDir {
         self.pid_file(id).with_extension(STATUS)
     }
 
-    /// The exit status of a container that has ended; `None` if it is unknown.
+    /// The exit status of a container that has exited; `None` if it is unknown.
     #[must_use]
     pub fn status(&self, id: &str) -> Option<i32> {
         let text = fs::read_to_string(self.status_file(id)).ok()?;
         text.trim().parse().ok()
     }
 
-    /// Stores that the agent has asked a container to end. Its exit status is then no proof that it
-    /// has completed its work.
+    /// Records that the agent has asked a container to exit. Its exit status then does not prove
+    /// that it completed its work.
     pub fn mark_killed(&self, id: &str) {
         if let Err(error) = fs::write(self.pid_file(id).with_extension(KILLED), "") {
             tracing::warn!(%id, "cannot record the kill for a restarted agent: {error}");
@@ -215,20 +215,20 @@ impl RunDir {
         self.pid_file(id).with_extension(KILLED).exists()
     }
 
-    /// Stores that a container is being started, before its cgroup is created in the directory
-    /// `cgroups_root`. The container's supervisor replaces this file by its own. The file of an
-    /// executor for groups, which has no supervisor, stays as it is.
+    /// Writes a placeholder file for a starting container, before its cgroup is created under
+    /// `cgroups_root`. The container's supervisor replaces the placeholder. A task group executor
+    /// has no supervisor, so its placeholder stays.
     ///
     /// # Errors
-    /// When the file cannot be written.
+    /// If the file cannot be written.
     pub(crate) fn announce(&self, id: &str, cgroups_root: &str) -> Result<(), String> {
         let path = self.pid_file(id);
         fs::write(&path, format!("{ANNOUNCED}{cgroups_root}"))
             .map_err(|error| format!("cannot write {}: {error}", path.display()))
     }
 
-    /// Locks the announcement of a container. If its supervisor has claimed it, waits until the
-    /// supervisor has replaced it or has ended.
+    /// Locks a container's placeholder file. If the supervisor holds the lock, waits until it has
+    /// replaced the file or exited.
     fn lock_announcement(&self, id: &str) -> io::Result<File> {
         let path = self.pid_file(id);
         let file = File::open(&path)?;
@@ -238,7 +238,7 @@ impl RunDir {
                 Ok(()) => return Ok(file),
                 Err(TryLockError::Error(error)) => return Err(error),
                 Err(TryLockError::WouldBlock) if began.elapsed() > CLAIM_TIMEOUT => {
-                    let why = "is locked by a container that does not start: end its process";
+                    let why = "is locked by a container that does not start: kill its process";
                     return Err(io::Error::other(format!("{} {why}", path.display())));
                 }
                 Err(TryLockError::WouldBlock) => std::thread::sleep(CLAIM_POLL),
@@ -246,12 +246,12 @@ impl RunDir {
         }
     }
 
-    /// Removes what is left of a container that was being started when its agent ended. The caller
-    /// has locked its announcement.
+    /// Cleans up a container that was starting when its agent stopped. The caller holds the lock on
+    /// its placeholder.
     fn undo_start(&self, id: &str) -> io::Result<()> {
         let text = fs::read_to_string(self.pid_file(id))?;
         let Some(cgroups_root) = text.strip_prefix(ANNOUNCED) else {
-            // The agent ended while it wrote the announcement, so nothing else was made.
+            // The agent stopped while writing the placeholder, so nothing else was created.
             self.forget(id);
             return Ok(());
         };
@@ -305,7 +305,7 @@ impl RunDir {
         let mut unstarted = Vec::new();
         for id in others {
             let lock = match self.lock_announcement(&id) {
-                // The container has ended since the directory was listed.
+                // The container has exited since the directory was listed.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 lock => lock?,
             };
@@ -313,9 +313,9 @@ impl RunDir {
                 Ok(Some(file)) => files.found.push((id, file)),
                 Ok(None) => unstarted.push((id, lock)),
                 Err(why) => files.unreadable.push(format!(
-                    "{why}. The container {id} is kept and may still run. To give it up, end its \
-                     processes, which `grep -l {id} /proc/*/cgroup /proc/*/environ` lists, and \
-                     delete the file"
+                    "{why}. The container {id} is kept and may still run. To discard it, kill \
+                     its processes, which `grep -l {id} /proc/*/cgroup /proc/*/environ` lists, \
+                     and delete the file"
                 )),
             }
         }
@@ -323,7 +323,8 @@ impl RunDir {
         files.found.sort_by(|(one, _), (other, _)| one.cmp(other));
         files.found.dedup_by(|(one, _), (other, _)| one == other);
         if !files.unreadable.is_empty() {
-            // Such a container may be a task in the group of an executor that is only announced.
+            // An unreadable file may belong to a task inside the cgroup of an executor that has
+            // only a placeholder, so keep those cgroups.
             return Ok(files);
         }
         let around: BTreeSet<&String> = files
@@ -342,8 +343,8 @@ impl RunDir {
 
     /// Deletes the files of a container.
     pub fn forget(&self, id: &str) {
-        // The status file is missing if the container never started, or was killed. An unfinished
-        // one may then be there.
+        // The status file is missing if the container never started or was killed. A partially
+        // written one may exist instead.
         if fs::remove_file(self.status_file(id)).is_err() {
             for ending in UNFINISHED {
                 let _ = fs::remove_file(self.pid_file(id).with_extension(ending));
@@ -354,8 +355,8 @@ impl RunDir {
         let _ = fs::remove_file(self.pid_file(id));
     }
 
-    /// The directories of agents whose work directories are gone, among those beside this one.
-    /// Normally their watchdogs delete them.
+    /// The sibling run directories of agents whose work directories are gone. Their watchdogs
+    /// normally delete them.
     #[must_use]
     pub fn orphans(&self) -> Vec<RunDir> {
         if self.root.ends_with(LINK) {
@@ -388,7 +389,7 @@ impl RunDir {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return,
             _ => {}
         }
-        // An agent that starts now must find all of the directory or nothing.
+        // Rename first, so that an agent starting now finds either the whole directory or nothing.
         let doomed = self.root.with_extension(std::process::id().to_string());
         if fs::rename(&self.root, &doomed).is_ok() {
             // What is left are the lock and the watchdog's own files.

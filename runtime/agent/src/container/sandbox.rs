@@ -43,8 +43,8 @@ impl WorkDir {
         let given = root.to_owned();
         let root = root.canonicalize()?;
         if geteuid().is_root() {
-            // The directory may have been created for this agent only, but tasks of other users
-            // must get through.
+            // The directory may have been created with private permissions, but tasks of other
+            // users must be able to traverse it.
             let mode = fs::metadata(&root)?.mode();
             fs::set_permissions(&root, Permissions::from_mode(mode | 0o011))?;
         }
@@ -112,8 +112,8 @@ impl WorkDir {
         Ok(opened)
     }
 
-    /// The name of the nested or standalone container with this sandbox: the ids of the containers
-    /// around it, outermost first, and its own. `None` for the sandbox of an executor.
+    /// The name of the nested or standalone container with this sandbox: the ids of the parent
+    /// containers, outermost first, and its own. `None` for the sandbox of an executor.
     #[must_use]
     pub fn inner_name(&self, sandbox: &Path) -> Option<Vec<String>> {
         let (outside, below) = self.split(sandbox)?;
@@ -132,9 +132,9 @@ impl WorkDir {
         Some(outside.join(below.components().next()?))
     }
 
-    /// Splits a path in the work directory. The first part leads to the directory with the
+    /// Splits a path in the work directory in two. The first part leads to the parent of the
     /// outermost sandbox, and only the agent or an administrator can have created it. Tasks may
-    /// have created the rest.
+    /// have created the second part.
     fn split(&self, path: &Path) -> Option<(PathBuf, PathBuf)> {
         let below = path.strip_prefix(&self.root).ok()?;
         let outside = match below.starts_with("slaves") {
@@ -163,10 +163,10 @@ impl WorkDir {
     /// Creates the sandbox, and makes the link `latest` point to it.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// If an I/O operation fails.
     pub fn create_sandbox(&self, launch: &ContainerLaunch) -> io::Result<PathBuf> {
-        /// A directory may be removed as empty while the sandbox in it is created, but not this
-        /// many times.
+        /// How often to retry if an empty parent directory is removed while the sandbox is being
+        /// created.
         const TRIES: usize = 10;
         let mut created = self.try_sandbox(launch);
         for _ in 1..TRIES {
@@ -179,7 +179,7 @@ impl WorkDir {
         created
     }
 
-    /// Removes the directories around a deleted sandbox, as far as they are empty.
+    /// Removes the empty parent directories of a deleted sandbox.
     pub fn forget_sandbox(&self, sandbox: &Path) {
         let all = self.sandboxes();
         let above = sandbox.ancestors().skip(1);
@@ -211,7 +211,7 @@ impl WorkDir {
         }
         let fresh = runs.join(format!(".latest-{}", launch.container_id.as_str()));
         match symlink(launch.container_id.as_str(), &fresh) {
-            // An agent that ended before the next step has made the link.
+            // The link already exists if a previous agent stopped before the next step.
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
             _ => {}
         }
@@ -220,20 +220,20 @@ impl WorkDir {
     }
 }
 
-/// Closes the sandbox of a container of Docker Engine to all users of the host, and opens it to
-/// whichever user the image has. The container can change the mode of its sandbox and leave setuid
-/// programs there, so the directory around it is closed.
+/// Makes a Docker container's sandbox writable for any user in the image, but inaccessible to host
+/// users. The container can change the sandbox's mode and leave setuid programs in it, so access is
+/// blocked at the parent directory.
 ///
 /// # Errors
-/// When the disk refuses.
+/// If the permissions cannot be changed.
 pub fn seclude(sandbox: &Path) -> io::Result<()> {
     let runs = sandbox.parent().ok_or(io::ErrorKind::InvalidInput)?;
     fs::set_permissions(runs, Permissions::from_mode(0o700))?;
     fs::set_permissions(sandbox, Permissions::from_mode(0o777))
 }
 
-/// Lets tasks through a directory that [`seclude`] has closed, because its executor runs again. The
-/// previous sandboxes in it stay closed.
+/// Lets tasks traverse a directory that [`seclude`] has closed, because its executor is running
+/// again. The older sandboxes in it stay inaccessible.
 fn reopen(runs: &Path) -> io::Result<()> {
     if !geteuid().is_root() || fs::metadata(runs)?.mode() & 0o001 != 0 {
         return Ok(());
@@ -248,7 +248,7 @@ fn reopen(runs: &Path) -> io::Result<()> {
     make_passable(runs)
 }
 
-/// Sets the modification time of an ended container's sandbox to now: its age counts from then.
+/// Sets the modification time of an exited container's sandbox to now: its age counts from then.
 /// False if there is no sandbox.
 pub fn touch(sandbox: &Path) -> bool {
     let directory = open_directory(CWD, sandbox).map(File::from);
@@ -258,7 +258,7 @@ pub fn touch(sandbox: &Path) -> bool {
 /// Creates a directory that only its owner may read, unless there is one.
 ///
 /// # Errors
-/// When the disk refuses.
+/// If an I/O operation fails.
 pub fn create_private(directory: &Path) -> io::Result<()> {
     match DirBuilder::new().mode(0o700).create(directory) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
@@ -266,11 +266,11 @@ pub fn create_private(directory: &Path) -> io::Result<()> {
     }
 }
 
-/// Creates a directory and its missing parents. Other users may not list them, but their tasks can
-/// get through to their sandboxes.
+/// Creates a directory and its missing parents. Other users can traverse them to reach their
+/// sandboxes, but cannot list them.
 ///
 /// # Errors
-/// When the disk refuses.
+/// If an I/O operation fails.
 pub fn create_passable(directory: &Path) -> io::Result<()> {
     if directory.is_dir() {
         return Ok(());
@@ -285,11 +285,10 @@ pub fn create_passable(directory: &Path) -> io::Result<()> {
     make_passable(directory)
 }
 
-/// Lets tasks of other users through a directory. Only an agent that runs as root can have such
-/// tasks.
+/// Lets tasks of other users traverse a directory. Only an agent that runs as root has such tasks.
 ///
 /// # Errors
-/// When the disk refuses.
+/// If an I/O operation fails.
 pub fn make_passable(directory: &Path) -> io::Result<()> {
     match geteuid().is_root() {
         true => fs::set_permissions(directory, Permissions::from_mode(0o711)),
@@ -302,7 +301,7 @@ pub fn make_passable(directory: &Path) -> io::Result<()> {
 /// one.
 ///
 /// # Errors
-/// When the disk refuses, or when something else is there.
+/// When an I/O operation fails, or when something else is there.
 pub(crate) fn create_inner(sandbox: &OwnedFd, name: &str, user: &User) -> Result<OwnedFd, String> {
     let failed = |error: rustix::io::Errno| format!("cannot create the sandbox {name}: {error}");
     let create = |around: &OwnedFd, name: &str, mode: Mode| {
@@ -329,7 +328,7 @@ pub fn inner_path(sandbox: &Path, name: &str) -> PathBuf {
 /// Opens a file in a sandbox for appending. A missing file is created, with `user` as its owner.
 ///
 /// # Errors
-/// When the disk refuses, or when the path is not a regular file. Anyone who may write to the
+/// When an I/O operation fails, or when the path is not a regular file. Anyone who may write to the
 /// sandbox could have created a link to a file of the host, or a pipe that blocks.
 pub(crate) fn open_output(path: &Path, user: &User) -> Result<File, String> {
     open_for_appending(path, Some(user))
@@ -364,7 +363,7 @@ fn open_for_appending(path: &Path, owner: Option<&User>) -> Result<File, String>
     let file = options.open(path).map_err(failed)?;
     let found = file.metadata().map_err(failed)?;
     if !found.is_file() || found.nlink() > 1 {
-        return Err(format!("{name} in the sandbox is no plain file"));
+        return Err(format!("{name} in the sandbox is not a regular file"));
     }
     Ok(file)
 }

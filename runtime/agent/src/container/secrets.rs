@@ -1,12 +1,11 @@
-//! Secrets of tasks: their values are only in containers.
+//! Keeps the values of secrets out of everything but containers.
 //!
-//! Descriptions of tasks pass through the agent's state machine, which shows and stores them. So
-//! the values in them are encrypted when they arrive, and decrypted for the container. The key is
-//! in the directory for running containers, which does not survive a reboot, as the containers do
-//! not.
+//! Task descriptions pass through the agent's state machine, which stores and displays them. Secret
+//! values are therefore encrypted on arrival, and decrypted only for the container. The key is in
+//! the run directory, which, like the containers, does not survive a reboot.
 //!
-//! A description can also name a secret that is a file on the agent's host. Names without a file
-//! are resolved by `cluster_secrets`.
+//! A description can also reference a secret that is a file on the agent's host. `cluster_secrets`
+//! resolves references that match no file.
 
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 use ring::hmac;
@@ -43,17 +42,17 @@ static VAULT: OnceLock<Vault> = OnceLock::new();
 #[derive(Debug)]
 struct Vault {
     key: LessSafeKey,
-    /// Derives the nonce from the value. So equal values look equal, and an executor that is
-    /// described again is recognised.
+    /// Derives the nonce from the value, so that equal values have equal ciphertexts. The agent can
+    /// then recognize an executor that is described again.
     nonces: hmac::Key,
     /// The directory with secrets in files.
     directory: Option<PathBuf>,
 }
 
-/// Reads the key, or makes one. `directory` contains the secrets that tasks can name.
+/// Reads the key, or generates one. `directory` contains the secrets that tasks can reference.
 ///
 /// # Errors
-/// When the key can be neither read nor stored.
+/// If the key can be neither read nor stored.
 pub fn start(key_file: &Path, directory: Option<PathBuf>) -> io::Result<()> {
     let bytes = match fs::read(key_file) {
         Ok(bytes) if bytes.len() == KEY_BYTES => bytes,
@@ -78,7 +77,8 @@ fn make_key(path: &Path) -> io::Result<Vec<u8>> {
 
 impl Vault {
     fn new(key: &[u8], directory: Option<PathBuf>) -> Vault {
-        let unbound = UnboundKey::new(&CHACHA20_POLY1305, key).expect("a key of this length");
+        let unbound =
+            UnboundKey::new(&CHACHA20_POLY1305, key).expect("the key has the right length");
         Vault {
             key: LessSafeKey::new(unbound),
             nonces: hmac::Key::new(hmac::HMAC_SHA256, key),
@@ -175,7 +175,8 @@ impl Vault {
         change: &dyn Fn(&Vault, &mut Secret),
     ) -> Option<Arc<[u8]>> {
         let Ok(mut info) = super::kind::decode::<M>(verbatim) else {
-            // Its secrets cannot be found, so none of it is stored. Its launch fails either way.
+            // The secrets in an undecodable description cannot be located, so store none of it. The
+            // launch fails either way.
             return Some(Arc::from(INVALID));
         };
         let mut found = false;
@@ -244,7 +245,7 @@ pub fn reveal(info: &mut impl Secrets) {
     }
 }
 
-/// Decrypts the secrets in an event for a framework's own executor.
+/// Decrypts the secrets in an event for a custom executor.
 pub fn reveal_event(event: &mut Event) {
     let Some(vault) = VAULT.get() else {
         return;
@@ -272,10 +273,10 @@ pub mod encrypted {
 
     type Variables = Vec<(String, String)>;
 
-    /// Encrypts them, if this process has a key.
+    /// Encrypts the variables, if this process has a key.
     ///
     /// # Errors
-    /// Those of the serializer.
+    /// Returns the serializer's errors.
     pub fn serialize<S: Serializer>(plain: &Variables, serializer: S) -> Result<S::Ok, S::Error> {
         let bytes = serde_json::to_vec(plain).map_err(serde::ser::Error::custom)?;
         let sealed = VAULT.get().map(|vault| vault.seal(&bytes));
@@ -284,10 +285,11 @@ pub mod encrypted {
             .serialize(serializer)
     }
 
-    /// Decrypts them. Processes without the key do not need them, and get none.
+    /// Decrypts the variables. A process without the key does not need them, and gets an empty
+    /// list.
     ///
     /// # Errors
-    /// When they were not stored by [`serialize`].
+    /// If the value was not written by [`serialize`].
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Variables, D::Error> {
         let text = match serde_json::Value::deserialize(deserializer)? {
             serde_json::Value::String(text) => text,
@@ -304,8 +306,8 @@ pub mod encrypted {
     }
 }
 
-/// Reads `folder/name` or, if there is a key, `folder/name/key`. `None` if there is no such file.
-/// Both may have several parts, and the name may begin with `/`, as names in Mesos do.
+/// Reads `directory/name`, or `directory/name/key` if there is a key. `None` if the file does not
+/// exist. Name and key may contain slashes, and the name may start with one, as in Mesos.
 fn read(directory: &Path, reference: &Reference) -> Option<Vec<u8>> {
     let name = reference.name.as_deref()?;
     let name = name.strip_prefix('/').unwrap_or(name);

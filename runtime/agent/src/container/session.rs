@@ -30,7 +30,7 @@ pub struct Session {
     output: Arc<Listeners>,
     /// Whether the owner has subscribed. Until then, nothing is read from the program.
     joined: Arc<watch::Sender<bool>>,
-    /// Whether the program has ended.
+    /// Whether the program has exited.
     over: Arc<watch::Sender<bool>>,
     /// `None` if the program has pipes.
     terminal: Option<Terminal>,
@@ -39,13 +39,13 @@ pub struct Session {
 /// The terminal of a program.
 #[derive(Clone, Debug)]
 pub(super) enum Terminal {
-    /// This process has its master end.
+    /// This process holds the terminal's master end.
     Own(Arc<OwnedFd>),
-    /// Another program has it, and receives its size here.
+    /// Another program holds the master end, and receives size changes through this channel.
     Foreign(Arc<watch::Sender<TerminalSize>>),
 }
 
-/// The right to send input to a program. Only one client at a time has it.
+/// The permit to send input to a program. Only one client at a time holds it.
 #[derive(Debug)]
 pub struct InputTurn {
     _permit: OwnedSemaphorePermit,
@@ -60,9 +60,9 @@ impl Session {
     /// ends. Must be called within a runtime.
     ///
     /// # Errors
-    /// When the host has no more pipes.
+    /// When the host has run out of pipes.
     pub(super) fn open() -> Result<(Session, Streams), String> {
-        let failed = |error: io::Error| format!("cannot make a pipe: {error}");
+        let failed = |error: io::Error| format!("cannot create a pipe: {error}");
         let (stdin, input) = pipe().map_err(failed)?;
         let (out, stdout) = pipe().map_err(failed)?;
         let (err, stderr) = pipe().map_err(failed)?;
@@ -82,7 +82,7 @@ impl Session {
     /// The input and output of a program that has a terminal. Must be called within a runtime.
     ///
     /// # Errors
-    /// When the host has no more files.
+    /// When the host has run out of files.
     pub(super) fn of_terminal(terminal: OwnedFd) -> Result<Session, String> {
         let failed = |error: io::Error| format!("cannot use a terminal: {error}");
         ioctl_fionbio(&terminal, true).map_err(|error| failed(error.into()))?;
@@ -191,15 +191,15 @@ impl Session {
         self.terminal.is_some()
     }
 
-    /// Called when the program has ended. Closes its input, and makes room for the last output, so
-    /// that the streams end even if the owner does not read.
+    /// Called when the program has exited. Closes its input, and extends the buffer for the last
+    /// output, so that the streams finish even if the owner is not reading.
     pub fn end(&self) {
         self.end_input();
         self.output.make_room();
         self.over.send_replace(true);
     }
 
-    /// Resolves when the program has ended.
+    /// Resolves when the program has exited.
     pub async fn ended(&self) {
         // The sender exists as long as this value.
         let _ = self.over.subscribe().wait_for(|over| *over).await;
@@ -213,7 +213,7 @@ async fn write(mut input: impl AsyncWrite + Unpin, mut pieces: mpsc::Receiver<Ve
             return;
         }
     }
-    // A connection must be told. It may have broken already.
+    // A connection needs an explicit shutdown to signal end of input. It may already be broken.
     let _ = input.shutdown().await;
 }
 

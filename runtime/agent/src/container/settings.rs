@@ -52,7 +52,7 @@ pub struct Settings {
     pub docker: Option<Arc<Docker>>,
     /// The networks that containers can join.
     pub networks: Networks,
-    /// The name servers of containers whose networks name none.
+    /// The DNS servers for containers whose networks specify none.
     pub name_servers: NameServers,
     /// The directories of the host that tasks may mount.
     pub host_paths: Vec<HostPath>,
@@ -64,9 +64,9 @@ pub struct Settings {
     pub disk_policy: Policy,
     /// How much output is kept. `None` if the file system does not support rotation.
     pub output: Option<Rotation>,
-    /// Receives the sandboxes of ended containers, for their deletion.
+    /// Receives the sandboxes of exited containers, for their deletion.
     pub ended: mpsc::Sender<PathBuf>,
-    /// How long an executor may take to end, unless its description sets a time.
+    /// How long an executor may take to exit, unless its description sets a time.
     pub shutdown_grace: Duration,
     /// How long an executor waits for its agent to come back.
     pub recovery_timeout: Duration,

@@ -9,9 +9,9 @@ use tepui_mesos::v1::value::Scalar;
 /// The resources of a container.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Share {
-    /// What is reserved for it.
+    /// The resources that the container requested.
     pub requested: Resources,
-    /// How much it may use at most, if it has set that itself. Infinity stands for no limit.
+    /// The container's own limits, if it set any. Infinity means unlimited.
     cpus_max: Option<f64>,
     megabytes_max: Option<f64>,
 }
@@ -51,10 +51,10 @@ impl Share {
             || most != [granted.cpus_max, granted.megabytes_max]
     }
 
-    /// How many GPUs it has requested.
+    /// How many GPUs the container has requested.
     ///
     /// # Errors
-    /// When that is not a whole number.
+    /// If the amount is not a whole number.
     pub(super) fn gpus(&self) -> Result<usize, String> {
         let gpus = self.amount("gpus");
         match gpus.fract() == 0.0 {
@@ -83,8 +83,8 @@ impl Share {
         self.requested.scalar(name).to_f64()
     }
 
-    /// The limits that the kernel keeps. With `cpu_quota`, the container may use no more CPU time
-    /// than it requested, unless it has a limit of its own.
+    /// The limits for the kernel to enforce. With `cpu_quota`, a container without its own CPU
+    /// limit is capped at its request.
     pub(super) fn limits(&self, cpu_quota: bool) -> Limits {
         let bytes = |megabytes: f64| (megabytes * f64::from(1 << 20)) as u64;
         let mut limits = Limits::new(self.amount("cpus"), bytes(self.amount("mem")));
@@ -113,8 +113,8 @@ pub struct ShareSum {
     megabytes: LimitSum,
 }
 
-/// The own limits for one resource. One of them raises the limit of all containers together, to
-/// which the containers without one add their requests.
+/// The sum of the containers' own limits for one resource. If any container has a limit, the
+/// combined limit is the sum of those limits plus the requests of the other containers.
 #[derive(Clone, Copy, Debug, Default)]
 struct LimitSum {
     limits: i64,
@@ -168,7 +168,7 @@ impl ShareSum {
             .count(sign, part.megabytes_max, part.amount("mem"));
     }
 
-    /// What a container around containers with these shares needs.
+    /// The share that a parent of all these containers needs.
     #[must_use]
     pub fn total(&self) -> Share {
         Share {

@@ -38,55 +38,55 @@ const STOP_POLL: Timespec = Timespec {
     tv_nsec: 50_000_000,
 };
 
-/// A container to start.
+/// The parameters for starting a container.
 #[derive(Debug)]
 pub(super) struct Order<'a> {
-    /// Distinguishes the container from all others on this host.
+    /// The container's ID, unique on this host.
     pub(super) id: &'a str,
-    /// Its name in the agent's API: the ids of the containers around it, outermost first, and its
+    /// The container's name in the agent's API: the IDs of its parents, outermost first, and its
     /// own.
     pub(super) name: Vec<String>,
-    /// The container around it.
+    /// The parent container.
     pub(super) outer: Outer<'a>,
-    /// What it may use. `None` if it shares the limits of the container around it, or has none.
+    /// The container's resources. `None` if it shares its parent's limits, or has none.
     pub(super) share: Option<&'a Share>,
     /// Resources with persistent volumes. They are linked into its sandbox already.
     pub(super) volumes: Option<&'a Resources>,
-    /// Whether it runs on for a while when its agent ends.
+    /// Whether the container keeps running for a while after its agent stops.
     pub(super) outlives_agent: bool,
     /// What to run.
     pub(super) command: &'a CommandInfo,
     /// Whether to join the command and the image's entrypoint as Docker Engine does.
     pub(super) as_docker: bool,
-    /// What else it asks for.
+    /// The container's other settings.
     pub(super) container: Option<&'a v1::ContainerInfo>,
     /// The owner of its sandbox, and the user of its program unless it has an image.
     pub(super) user: &'a User,
-    /// The variables that the command's own ones replace.
+    /// Default variables, which the command's own variables override.
     pub(super) variables: Vec<(String, String)>,
-    /// The variables that replace the command's own ones.
+    /// Variables that override the command's own.
     pub(super) fixed: Vec<(&'static str, String)>,
-    /// Its directory.
+    /// The container's sandbox.
     pub(super) sandbox: &'a Path,
-    /// Another path to its directory, in which it starts. Tasks may replace the directories on the
-    /// way to `sandbox`.
+    /// A safe path to the sandbox, used as the working directory. Tasks can replace the directories
+    /// on the path to `sandbox`.
     pub(super) inside: &'a Path,
-    /// The container that its program enters, instead of having one of its own.
+    /// An existing container that the program joins, instead of getting a new one.
     pub(super) visits: Option<&'a PidFile>,
     /// Cancels the start.
     pub(super) stop: &'a Stop,
 }
 
-/// What a nested container shares with the one around it.
+/// What a nested container shares with the parent.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Outer<'a> {
-    /// Its cgroup.
+    /// The parent's cgroup.
     pub(super) group: Option<&'a Group>,
-    /// Its network namespace, if it has its own.
+    /// The parent's network namespace, if it has its own.
     pub(super) network: Option<&'a Path>,
-    /// Its directory.
+    /// The container's sandbox.
     pub(super) sandbox: Option<&'a Path>,
-    /// Its resources, if it is the agent's executor for groups. Its tasks can mount its volumes.
+    /// The parent's resources, if it is the task group executor. Its tasks can mount its volumes.
     pub(super) volumes: Option<&'a Resources>,
 }
 
@@ -112,14 +112,14 @@ pub(super) struct Streams {
 /// A container that was started.
 #[derive(Debug)]
 pub(super) struct Begun {
-    /// Its supervisor.
+    /// The container's supervisor.
     pub(super) child: Child,
     pub(super) tree: Tree,
-    /// Its terminal, if a client asked for one.
+    /// The container's terminal, if a client requested one.
     pub(super) terminal: Option<OwnedFd>,
 }
 
-/// A supervisor that waits for the record of its container.
+/// A supervisor process that is waiting for its container's spec.
 struct Supervisor {
     child: Child,
     start_ticks: u64,
@@ -130,7 +130,7 @@ struct Supervisor {
 }
 
 impl Streams {
-    /// Without input, with the output in these files.
+    /// Streams with no input that write output to these files.
     pub(super) fn to_files(stdout: File, stderr: File) -> Streams {
         Streams {
             stdin: None,
@@ -155,7 +155,7 @@ impl Containers {
     pub(super) fn start(&self, order: &Order<'_>, streams: Streams) -> Result<Begun, String> {
         let settings = self.settings();
         let id = order.id;
-        // Pull the image before anything else is made, because it may take long.
+        // Pull the image before creating anything else, because it may take a long time.
         let image = image_of(order.container).map(|wanted| {
             let output = open_output(&order.inside.join("stderr"), order.user)?;
             if order.as_docker {
@@ -205,12 +205,12 @@ impl Containers {
         })
     }
 
-    /// Starts the supervisor of a container. It ends by itself if the other parts cannot be made.
+    /// Starts a container's supervisor. The supervisor exits if the rest of the setup fails.
     fn spawn_supervisor(&self, order: &Order<'_>, streams: Streams) -> Result<Supervisor, String> {
         // `inside` itself may be a link in `/proc`.
         let directory = enter_directory(CWD, order.inside.join("."))
             .map_err(|error| format!("cannot enter its sandbox: {error}"))?;
-        // Operators see in the environment of a supervisor which container it has.
+        // The label in the supervisor's environment shows operators which container it belongs to.
         let mut label = OsString::from("MESOS_SANDBOX=");
         label.push(order.sandbox);
         let inherited = Inherited {
@@ -273,7 +273,7 @@ impl Containers {
         }
     }
 
-    /// Releases the GPUs, the networks and the root file system of a container that has ended.
+    /// Releases the GPUs, the networks and the root file system of a container that has exited.
     /// Blocks.
     pub(super) fn dismantle_now(&self, id: &str) {
         let settings = self.settings();

@@ -1,4 +1,4 @@
-//! What containers use, by their cgroups or, without these, by their processes.
+//! Measures the resource usage of containers, from their cgroups or else from their processes.
 
 mod disk;
 mod docker;
@@ -19,7 +19,7 @@ use tepui_isolation::cgroup::{Group, Limits, Statistics};
 use tepui_isolation::network::Traffic;
 use tepui_mesos::{json, v1};
 
-/// What is measured at once, under the names of Mesos' `ResourceStatistics`.
+/// The values that can be read immediately, named as in Mesos' `ResourceStatistics`.
 #[derive(Debug, Default, Serialize)]
 struct Measured {
     #[serde(flatten)]
@@ -31,25 +31,26 @@ struct Measured {
 
 /// A container to measure.
 struct Subject {
-    /// The name of its files.
+    /// The host-wide ID that names the container's files in the run directory.
     id: String,
-    /// What it may use, if it has limits of its own.
+    /// The container's resources, if it has its own limits.
     share: Option<Share>,
     group: Option<Group>,
     /// The first processes of its trees.
     roots: Vec<u32>,
-    /// Its network namespace, if it has its own.
+    /// The container's network namespace, if it has its own.
     network: Option<PathBuf>,
-    /// Its directory. `None` for nested containers, which are a part of the one around them.
+    /// The container's sandbox. `None` for nested containers, whose sandboxes count towards their
+    /// parent.
     sandbox: Option<PathBuf>,
-    /// What it and those nested in it have written in their images' root file systems.
+    /// The directories with what the container and its nested containers have written to their root
+    /// file systems.
     written: Vec<PathBuf>,
     docker: Option<Running>,
 }
 
 impl Containers {
-    /// What each of these containers uses. Containers that have ended are missing. Blocks while the
-    /// host is asked.
+    /// The resource usage of each of these containers. Exited containers are omitted. Blocks.
     #[must_use]
     pub fn statistics(&self, names: &[Name]) -> BTreeMap<Name, v1::ResourceStatistics> {
         let mut subjects: BTreeMap<&Name, Subject> = names

@@ -8,8 +8,7 @@ use tokio::sync::watch;
 /// Why a container was not started.
 pub(super) const DESTROYED: &str = "the container was destroyed meanwhile";
 
-/// A flag that cancels the preparation of a container. The callers that may set it share it with
-/// the threads that prepare the container.
+/// A shared flag that cancels the preparation of a container.
 #[derive(Clone, Debug, Default)]
 pub struct Stop {
     requested: Arc<watch::Sender<bool>>,
@@ -50,7 +49,7 @@ impl Stop {
     /// # Errors
     /// When the container was destroyed first.
     pub(super) fn unless_requested<T>(&self, work: impl Future<Output = T>) -> Result<T, String> {
-        // `work` may write files, which must not block the agent, so it gets a runtime of its own.
+        // `work` may write files, which must not block the agent, so it gets its own runtime.
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()

@@ -1,9 +1,9 @@
-//! Ends the process trees of containers, many with one scan of `/proc`.
+//! Kills the process trees of many containers with one scan of `/proc`.
 //!
-//! The kernel ends a container that has a cgroup. For the others `/proc` must be scanned, which
-//! takes longer the more processes the host has. If each container did so itself, a thousand that
-//! end together would scan a thousand processes each. So one thread scans for all of them, and
-//! pauses between two scans.
+//! The kernel can kill a container that has a cgroup. Other containers require a scan of `/proc`,
+//! whose cost grows with the number of processes. If each container did its own scan, a thousand
+//! that stop together would each scan a thousand processes. So one thread scans for all of them,
+//! and pauses between scans.
 
 use super::proc_fs::Process;
 use super::tree::{Marks, ProcessSnapshot, Tree, adopters};
@@ -12,7 +12,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
-/// The shortest pause between two scans, so that killed processes have time to end.
+/// The shortest pause between two scans, so that killed processes have time to exit.
 const REST_MIN: Duration = Duration::from_millis(2);
 
 /// The longest pause. While a fork bomb keeps the host busy a scan takes long, and only the next
@@ -42,7 +42,7 @@ pub(crate) async fn kill(tree: Tree) -> Result<(), String> {
         let (queue, doomed) = mpsc::channel();
         let started = thread::Builder::new().name(String::from("sweeper"));
         if let Err(error) = started.spawn(move || sweep(&doomed)) {
-            tracing::error!(%error, "cannot start the thread that ends containers");
+            tracing::error!(%error, "cannot start the thread that kills containers");
         }
         queue
     });
@@ -52,7 +52,7 @@ pub(crate) async fn kill(tree: Tree) -> Result<(), String> {
         complained: Instant::now(),
         done: vec![done],
     };
-    let gone = || String::from("the thread that ends containers is gone");
+    let gone = || String::from("the thread that kills containers is gone");
     queue.send(doomed).map_err(|_| gone())?;
     over.await.map_err(|_| gone())
 }
@@ -121,7 +121,7 @@ fn settle(mut doomed: Doomed, killed: usize, left: &mut Vec<Doomed>) {
     }
     if doomed.complained.elapsed() > COMPLAINT_INTERVAL {
         doomed.complained = Instant::now();
-        tracing::warn!(pid = doomed.tree.root, killed, "a container does not end");
+        tracing::warn!(pid = doomed.tree.root, killed, "a container does not exit");
     }
     left.push(doomed);
 }

@@ -83,15 +83,15 @@ impl Table {
         assert!(previous.is_none(), "{id:?} was launched twice");
     }
 
-    /// Stores the first process of a container. False if the container is to end or has ended: then
-    /// the caller must end it.
+    /// Stores a container's first process. Returns false if the container was stopped in the
+    /// meantime, in which case the caller must kill it.
     #[must_use]
     pub(super) fn set_running(&self, id: &ContainerId, tree: Tree) -> bool {
         match self.containers().get_mut(id) {
             None => false,
             Some(known) => {
-                // The processes are stored even if the container is to end: the caller ends them
-                // through the table.
+                // Store the processes even if the container was stopped, because the caller kills
+                // them through the table.
                 let is_to_end = matches!(&known.run, Run::Starting(stop) if stop.is_requested());
                 known.run = Run::Running(tree);
                 !is_to_end
@@ -99,8 +99,8 @@ impl Table {
         }
     }
 
-    /// Stores the processes of an own executor's only task. False if the container has ended: then
-    /// the caller must end them.
+    /// Stores the processes of a built-in executor's only task. Returns false if the container is
+    /// gone, in which case the caller must kill them.
     #[must_use]
     pub(super) fn set_processes(&self, id: &ContainerId, tree: &Tree) -> bool {
         let mut containers = self.containers();
@@ -113,8 +113,8 @@ impl Table {
         }
     }
 
-    /// Stores the cgroup around the tasks of an own executor. Returns the stored one if there is
-    /// one already.
+    /// Stores the parent cgroup of a built-in executor's tasks. If one is already stored, returns
+    /// that one.
     pub(super) fn set_group(&self, id: &ContainerId, new: Group) -> Group {
         let mut containers = self.containers();
         match containers.get_mut(id).map(|container| &mut container.run) {
@@ -138,10 +138,10 @@ impl Table {
         Some(self.containers().get(id)?.run.clone())
     }
 
-    /// As [`Table::get`], for a container that must end. If it has no process yet, its start is
-    /// cancelled.
+    /// Like [`Table::get`], for a container that is to be killed. If it has no process yet, cancels
+    /// its launch.
     pub(super) fn stop(&self, id: &ContainerId) -> Option<Run> {
-        // The lock is held until the request is made, or the start could go on in between.
+        // Hold the lock until the launch is cancelled, or the launch could continue in between.
         let containers = self.containers();
         let run = &containers.get(id)?.run;
         if let Run::Starting(stop) = run {
@@ -165,8 +165,8 @@ impl Table {
         Some(self.containers().get(id)?.sandbox.clone())
     }
 
-    /// Whether the limits of a running container do not allow these resources yet. The agent itself
-    /// limits the disk, also without a cgroup.
+    /// Whether a running container's limits must be raised for these resources. The agent enforces
+    /// disk quotas itself, even without a cgroup.
     pub(super) fn needs_more(&self, id: &ContainerId, needed: &Share) -> bool {
         let containers = self.containers();
         let container = containers.get(id);

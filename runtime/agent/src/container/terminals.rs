@@ -1,5 +1,5 @@
-//! The terminals of containers that no client has started. What they show goes to the file `stdout`
-//! of the sandbox, and clients can attach.
+//! The terminals of containers that were not started by a client. Their output goes to the
+//! sandbox's `stdout`, and clients can attach to them.
 
 use super::launch::Containers;
 use super::pid_file::PidFile;
@@ -13,7 +13,7 @@ use std::io::Write;
 use std::os::fd::OwnedFd;
 use tepui_isolation::launch::terminal_of;
 
-/// The terminals, by the names of their containers' files.
+/// The terminals, by host-wide container ID.
 #[derive(Debug, Default)]
 pub(super) struct Terminals(Mutex<BTreeMap<String, Session>>);
 
@@ -43,8 +43,7 @@ impl Containers {
         let id = id.to_owned();
         tokio::spawn(async move {
             while let Some((_, bytes)) = pieces.next().await {
-                // The disk may be full. The program goes on nevertheless, as one without a
-                // terminal.
+                // The disk may be full. The program keeps running, as it would without a terminal.
                 let _ = log.write_all(&bytes);
             }
             containers.terminals().0.lock().remove(&id);

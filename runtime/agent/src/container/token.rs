@@ -1,5 +1,5 @@
 //! The tokens in `MESOS_EXECUTOR_AUTHENTICATION_TOKEN`. As in Mesos, they are JSON Web Tokens with
-//! HS256 and without an expiry. A token is useless once its container has ended.
+//! HS256 and without an expiry. A token is useless once its container has exited.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
@@ -38,7 +38,7 @@ impl ExecutorKey {
     /// The token with these claims.
     #[must_use]
     pub fn sign(&self, claims: &Claims) -> String {
-        let claims = serde_json::to_vec(claims).expect("text can be written as JSON");
+        let claims = serde_json::to_vec(claims).expect("strings serialize to JSON");
         let signed = format!("{HEADER}{}", BASE64.encode(claims));
         let signature = BASE64.encode(hmac::sign(&self.0, signed.as_bytes()));
         format!("{signed}.{signature}")

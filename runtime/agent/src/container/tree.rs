@@ -1,10 +1,9 @@
-//! Finds all processes of a container, even those that try to hide, and ends them reliably.
+//! Finds and kills all processes of a container, even those that try to hide.
 //!
-//! If a container has a cgroup, its processes are those in the group. Otherwise they are the
-//! session that its first process leads, all their descendants, and orphans that have the
-//! container's mark in their environment: a daemon that forks twice and starts its own session
-//! loses its parents, but not its mark. (A process that also clears its environment can only be
-//! found through a cgroup.)
+//! If a container has a cgroup, its processes are the members of that cgroup. Otherwise they are
+//! the session of its first process, all their descendants, and orphans with the container's marker
+//! in their environment: a daemon that forks twice and starts a new session loses its parents, but
+//! not its marker. A process that also clears its environment can only be found through a cgroup.
 
 use super::proc_fs::Process;
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -18,7 +17,7 @@ use tepui_isolation::spec;
 /// How many scans to make before giving up: a fork bomb may outrun the kills.
 const ROUNDS_MAX: usize = 400;
 
-/// The pause between two scans, so that killed processes have time to end.
+/// The pause between two scans, so that killed processes have time to exit.
 const ROUND_PAUSE: Duration = Duration::from_millis(2);
 
 /// The processes that may adopt orphans. The kernel gives an orphan to its nearest ancestor that is
@@ -54,7 +53,7 @@ impl Tree {
     /// few ms. `adopters` are the processes that may adopt orphans.
     ///
     /// # Errors
-    /// Says how many processes could not be killed.
+    /// The error explains how many processes could not be killed.
     pub(crate) fn kill(&self, adopters: &[u32]) -> Result<(), String> {
         let mut left = 0;
         for round in 0..ROUNDS_MAX {
@@ -95,19 +94,19 @@ impl Tree {
     /// Signals the container's program, through its supervisor. Do not use this for SIGKILL.
     pub fn signal(&self, signal: Signal) {
         let root = Process::read(self.root).filter(|now| now.start_ticks == self.root_start_ticks);
-        // The container may have ended already.
+        // The container may have exited already.
         let _ = root.is_some_and(|root| root.signal(signal));
     }
 
     /// The first process within the container, whose namespaces another program can enter. `None`
-    /// if the container has ended.
+    /// if the container has exited.
     #[must_use]
     pub fn first_process(&self) -> Option<spec::Process> {
         let is_same = || {
             let root = Process::read(self.root);
             root.is_some_and(|root| root.start_ticks == self.root_start_ticks)
         };
-        // Look again afterwards: another process may have received the pid meanwhile.
+        // Look again afterwards: another process may have received the pid in the meantime.
         let first = first_process(self.root)?;
         if is_same() { Some(first) } else { None }
     }
@@ -195,9 +194,9 @@ impl ProcessSnapshot<'_> {
     /// The tree's living processes.
     pub fn members(&mut self, tree: &Tree) -> Vec<Process> {
         let root = self.by_number.get(&tree.root).copied();
-        // The kernel does not reuse the number of a session that has members. So if another process
-        // has the root's pid, the session is over, and a new session may have its number.
-        // Processes whose session is 0 are not in this process' pid namespace.
+        // The kernel does not reuse a session ID while the session has members. So if another
+        // process has the root's PID, the container's session is over, and that ID may belong to a
+        // new session. Session 0 means that a process is outside this PID namespace.
         let stranger = tree.root == 0
             || root.is_some_and(|place| self.all[place].start_ticks != tree.root_start_ticks);
         let mut reached = self.marked(&tree.marker);
@@ -233,7 +232,7 @@ impl ProcessSnapshot<'_> {
             .filter(|process| process.session == tree.root && tree.root != 0);
         let groups: BTreeMap<u32, &Process> = own.map(|process| (process.group, process)).collect();
         for (group, member) in groups {
-            // A pid is not reused while it is the number of a group with members.
+            // A PID is not reused while it is the ID of a process group with members.
             let still =
                 Process::read(member.pid).is_some_and(|now| now.start_ticks == member.start_ticks);
             let leader = i32::try_from(group).ok().and_then(Pid::from_raw);
@@ -243,7 +242,7 @@ impl ProcessSnapshot<'_> {
             }
         }
         for process in &members {
-            // A process that has ended needs no signal.
+            // A process that has exited needs no signal.
             let _ = process.signal(Signal::KILL);
         }
         members.len()
@@ -337,7 +336,7 @@ mod tests {
         let mut children = names.map(start);
         let all = children.each_ref().map(std::process::Child::id);
         let read = all.map(|pid| Process::read(pid).unwrap());
-        // A new child first has this process' environment, then none, and then its own.
+        // A new child first has this process's environment, then none, and then its own.
         for (child, name) in read.iter().zip(names) {
             while child.environment().variable(name).is_none() {
                 thread::yield_now();

@@ -1,5 +1,5 @@
-//! Adapts the container of a running executor to new tasks: links their volumes into its sandbox,
-//! and raises its limits.
+//! Updates a running executor's container for new tasks: links their volumes into its sandbox, and
+//! raises its limits.
 
 use super::launch::Containers;
 use super::share::Share;
@@ -16,12 +16,12 @@ use tepui_mesos::v1::executor_info::Type;
 /// An executor that receives tasks while it runs.
 struct RunningExecutor {
     container_id: ContainerId,
-    /// Whether it is the framework's own. Tasks of the agent's executor have sandboxes of their
-    /// own, with their volumes.
+    /// Whether this is a custom executor. Tasks of a built-in executor have their own sandboxes and
+    /// volumes.
     is_custom: bool,
     /// The user of its sandbox.
     user: String,
-    /// What the executor and all its tasks that have not ended need.
+    /// What the executor and all its tasks that have not exited need.
     needed: Share,
     /// Why the description of one of these tasks is invalid.
     invalid: Option<String>,
@@ -65,7 +65,8 @@ impl Containers {
             return Ok(());
         };
         let linked = match (running.is_custom, &running.invalid) {
-            // It would receive an empty task. The agent's own executor fails only that task.
+            // A custom executor would receive an empty task. A built-in executor fails only that
+            // task.
             (true, Some(problem)) => Err(problem.clone()),
             (true, None) => self.link_volumes(tasks, &running),
             (false, _) => Ok(()),
@@ -123,8 +124,8 @@ impl Containers {
         isolation.update(id.as_str(), group.as_ref(), share)
     }
 
-    /// Sets the limits of a container that a previous agent has started. That agent may have ended
-    /// before it raised them for the last task.
+    /// Sets the limits of a container that a previous agent has started. That agent may have
+    /// stopped before it raised them for the last task.
     pub(super) fn restore_limits(&self, id: &ContainerId) {
         let _turn = self.limits_turn();
         let needed = self.settings().history.lock().executor_in(id).map(needs);
@@ -137,8 +138,8 @@ impl Containers {
         }
     }
 
-    /// Before GPUs are allocated to a container with this share: takes back those of executors
-    /// whose tasks with GPUs have ended. The master offers them again.
+    /// Reclaims GPUs from executors whose GPU tasks have finished, because the master offers those
+    /// GPUs again. Call this before allocating GPUs to a container with this share.
     pub(super) fn reclaim_gpus(&self, share: &Share) {
         if share.gpus() == Ok(0) {
             return;
@@ -158,7 +159,7 @@ impl Containers {
             self.table().grant(&id, needed.clone());
             drop(history);
             if let Err(error) = self.set_limits(&id, &needed) {
-                tracing::warn!(%id, "cannot take back the GPUs of a container: {error}");
+                tracing::warn!(%id, "cannot reclaim the GPUs of a container: {error}");
             }
         }
     }
@@ -168,7 +169,7 @@ impl Containers {
         Some(self.running_executor(executor)?.needed)
     }
 
-    /// `None` for an executor that has ended.
+    /// `None` for an executor that has exited.
     fn running_executor(&self, executor: &ExecutorInfo) -> Option<RunningExecutor> {
         let history = self.settings().history.lock();
         let framework = history.frameworks.get(&executor.framework_id)?;
@@ -185,7 +186,7 @@ impl Containers {
     }
 }
 
-/// What an executor and all its tasks that have not ended need.
+/// What an executor and all its tasks that have not exited need.
 fn needs(running: &ExecutorEntry) -> Share {
     running.needs().share()
 }

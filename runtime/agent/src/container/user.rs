@@ -17,13 +17,13 @@ pub struct User {
     other: Option<Ids>,
 }
 
-/// How long an account that was looked up is used again. This only delays changes in a directory
-/// such as LDAP: those in [`ACCOUNT_FILES`] are noticed at once.
+/// How long a looked-up account is cached. This only delays changes in a directory service such as
+/// LDAP: changes to [`ACCOUNT_FILES`] are detected immediately.
 const ACCOUNT_AGE_MAX: Duration = Duration::from_secs(1);
 
 const ACCOUNT_FILES: [&str; 2] = ["/etc/passwd", "/etc/group"];
 
-/// The most accounts that are kept.
+/// The maximum number of accounts that are kept.
 const ACCOUNTS_MAX: usize = 64;
 
 /// An account that was looked up.
@@ -34,7 +34,7 @@ struct Recent {
     files: [Option<(u64, u64, i64, i64)>; 2],
 }
 
-/// As [`spec::User::of_host`], but once for many tasks that start together.
+/// Like [`spec::User::of_host`], but cached for tasks that start together.
 fn look_up(name: &str) -> Result<spec::User, String> {
     static RECENT: Mutex<BTreeMap<String, Recent>> = Mutex::new(BTreeMap::new());
     let files = ACCOUNT_FILES.map(|path| {
@@ -47,7 +47,7 @@ fn look_up(name: &str) -> Result<spec::User, String> {
     if let Some(found) = recent.get(name) {
         return Ok(found.user.clone());
     }
-    // A slow directory must not delay the tasks of other users.
+    // Unlock during the lookup, so that a slow directory service does not delay other users' tasks.
     let user = MutexGuard::unlocked(&mut recent, || spec::User::of_host(name))
         .map_err(|error| error.to_string())?;
     if recent.len() < ACCOUNTS_MAX {
@@ -93,14 +93,14 @@ impl User {
         }
     }
 
-    /// The account's number.
+    /// The user ID.
     #[must_use]
     pub fn id(&self) -> u32 {
         let other = self.other.as_ref();
         other.map_or_else(|| geteuid().as_raw(), |ids| ids.uid)
     }
 
-    /// Whether the account is the host's administrator.
+    /// Whether the account is root.
     #[must_use]
     pub fn is_root(&self) -> bool {
         self.id() == 0
@@ -123,7 +123,7 @@ impl User {
     /// Makes the account the owner of a file or directory.
     ///
     /// # Errors
-    /// When the host refuses.
+    /// If a system call fails.
     pub(crate) fn give(&self, path: &Path) -> Result<(), String> {
         let Some((uid, gid)) = self.ids() else {
             return Ok(());
@@ -135,7 +135,7 @@ impl User {
     /// Makes the account the owner of an open file.
     ///
     /// # Errors
-    /// When the host refuses.
+    /// If a system call fails.
     pub(crate) fn give_file(&self, file: &File) -> Result<(), String> {
         let Some((uid, gid)) = self.ids() else {
             return Ok(());

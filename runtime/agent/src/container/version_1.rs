@@ -1,5 +1,5 @@
-//! Takes over from an agent of the release 1cf39c78. Its executors use wire version 1, and its
-//! containers have no supervisor, so its tasks cannot continue.
+//! Takes over from an agent that used journal version 1, from a release before 0.2.0. Its executors
+//! use wire version 1 and its containers have no supervisor, so its tasks cannot keep running.
 
 use super::environment::mark;
 use super::proc_fs;
@@ -20,12 +20,12 @@ struct ContainerFile {
     boot_id: String,
 }
 
-/// The state after the old `writes`, for an agent that has these `resources` now. They may differ
-/// with the same flags, because they are detected and shared out in another way. No task continues,
-/// so the agent keeps its id all the same.
+/// Converts the old `writes` to a checkpoint for an agent that now has these `resources`. The
+/// resources can differ even with the same flags, because detection has changed. No task survives,
+/// so the agent can still keep its ID.
 ///
 /// # Errors
-/// When the resources do not contain the reservations and volumes.
+/// If the resources do not contain the reservations and volumes.
 pub(crate) fn checkpoint(
     writes: &[Write],
     resources: Option<&Resources>,
@@ -55,14 +55,15 @@ pub(crate) fn checkpoint(
 pub fn end_tasks(work_dir: &WorkDir, checkpoint: &Checkpoint) -> io::Result<()> {
     let directory = work_dir.root().join("meta/containers");
     let entries = match fs::read_dir(&directory) {
-        // An earlier start has got past this step.
+        // A previous start already completed this step.
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         entries => entries?,
     };
     for (framework_id, task_id, _) in checkpoint.tasks().filter(|(_, _, task)| task.is_live()) {
         tracing::warn!(
             %framework_id, %task_id,
-            "the task is ended, because the release 1cf39c78 started it"
+            "killing the task, because a release before 0.2.0 started it with an incompatible \
+             executor"
         );
     }
     let boot_id = proc_fs::boot_id()?;
@@ -70,7 +71,8 @@ pub fn end_tasks(work_dir: &WorkDir, checkpoint: &Checkpoint) -> io::Result<()> 
         let entry = entry?;
         let id = entry.file_name().to_string_lossy().into_owned();
         let file = serde_json::from_slice::<ContainerFile>(&fs::read(entry.path())?);
-        // The files were not synced, so a power cut may have emptied one. No process survives that.
+        // The files were not synced, so a power failure may have emptied one. No process survives
+        // that.
         let Some(file) = file.ok().filter(|file| file.boot_id == boot_id) else {
             continue;
         };

@@ -1,6 +1,6 @@
-//! Persistent volumes: directories that outlive the tasks that use them, laid out as Mesos lays
-//! them out. A `MOUNT` disk is laid out as a `PATH` disk is, while Mesos uses its root as the
-//! volume.
+//! Persistent volumes: directories that outlive the tasks that use them, in the same layout as in
+//! Mesos. One difference is that a `MOUNT` disk uses the layout of a `PATH` disk, while Mesos uses
+//! the disk's root as the volume.
 
 mod directories;
 mod ledger;
@@ -25,8 +25,8 @@ use tepui_core::resources::{Disk, DiskSourceKind, Resource, Resources, Volume};
 /// The directory with the volumes of a disk.
 const VOLUMES: &str = "volumes/roles";
 
-/// The directory of the disk that a resource is on; `None` if the disk has none, as a block device.
-/// `root` is the agent's work directory.
+/// The root directory of a disk, or `None` if it has none, such as a block device. `root` is the
+/// agent's work directory, which is the default disk.
 fn disk_root(root: &Path, disk: Option<&Disk>) -> Option<PathBuf> {
     let Some(source) = disk.and_then(|disk| disk.source.as_ref()) else {
         return Some(root.to_owned());
@@ -37,14 +37,14 @@ fn disk_root(root: &Path, disk: Option<&Disk>) -> Option<PathBuf> {
     }
 }
 
-/// The directory with a volume's data; `None` if `item` is no volume, or if its disk has no
+/// The directory with a volume's data. `None` if `item` is not a volume, or its disk has no
 /// directory.
 #[must_use]
 pub fn directory_of(root: &Path, item: &Resource) -> Option<PathBuf> {
     let volume = item.kind.volume()?;
     let role = item.kind.reserved_role()?;
-    // Roles and ids were validated when they entered the process, so neither can lead upwards. A
-    // hierarchical role is the name of a single directory, as in Mesos.
+    // Roles and IDs were validated on input, so neither can escape the directory. A hierarchical
+    // role becomes a single directory name, as in Mesos.
     let mut path = disk_root(root, item.kind.disk.as_ref())?.join(VOLUMES);
     path.push(role.as_str().replace('/', " "));
     path.push(&*volume.id);
@@ -56,8 +56,8 @@ fn id_of(directory: &Path) -> Cow<'_, str> {
     directory.file_name().unwrap_or_default().to_string_lossy()
 }
 
-/// The app for which `tepui service` has reserved a volume. Another framework could write the same
-/// label, but would only open its own volume to that app's team.
+/// The app for which `tepui service` reserved a volume. Another framework could set the same label,
+/// but that would only give the app's team access to that framework's own volume.
 #[must_use]
 pub fn app_of(item: &Resource) -> Option<String> {
     let mut labels = item.kind.reservations.last()?.labels.iter();
@@ -65,19 +65,20 @@ pub fn app_of(item: &Resource) -> Option<String> {
     Some(format!("/{}", key.rsplit_once('.')?.0.replace('_', "/")))
 }
 
-/// As [`directory_of`], for a volume that a task needs: it must not run without it.
+/// Like [`directory_of`], but fails if there is no directory, because the task cannot run without
+/// its volume.
 fn required_directory(root: &Path, item: &Resource, volume: &Volume) -> Result<PathBuf, String> {
     directory_of(root, item).ok_or_else(|| {
         format!(
-            "volume '{}': this agent serves volumes only on its own disk, and on disks of the \
+            "volume '{}': this agent supports volumes only on its own disk, and on disks of the \
              types PATH and MOUNT that have a root",
             volume.id
         )
     })
 }
 
-/// The directories with volumes on disks other than that of the agent's work directory. `resources`
-/// are the agent's: they name its disks.
+/// The volume directories on disks other than that of the work directory. `resources` are the
+/// agent's resources, which list its disks.
 pub(super) fn directories(resources: &Resources) -> Vec<PathBuf> {
     let directories =
         on_other_disks(resources).filter_map(|directory| directory.canonicalize().ok());
@@ -85,7 +86,8 @@ pub(super) fn directories(resources: &Resources) -> Vec<PathBuf> {
     directories.collect::<BTreeSet<_>>().into_iter().collect()
 }
 
-/// As [`directories`], but also those that do not exist yet, and with the links in their paths.
+/// Like [`directories`], but includes directories that do not exist yet, and does not resolve
+/// symlinks.
 pub fn on_other_disks(resources: &Resources) -> impl Iterator<Item = PathBuf> {
     let disks = resources
         .iter()
@@ -104,16 +106,16 @@ pub fn are_in(resources: &Resources) -> bool {
 /// A persistent volume to mount.
 #[derive(Clone, Debug)]
 pub struct VolumeMount<'a> {
-    /// Its directory.
+    /// The volume's directory on the host.
     pub directory: PathBuf,
-    /// Its path in the container, which may be relative to the sandbox.
+    /// The volume's path in the container, which may be relative to the sandbox.
     pub path: &'a str,
     /// Whether the container can only read it.
     pub read_only: bool,
 }
 
 impl VolumeMount<'_> {
-    /// Where `path` of the sandbox is in this volume, if it is the volume's path or below it.
+    /// If the sandbox path `path` is inside this volume, returns it relative to the volume.
     #[must_use]
     pub fn rest_of<'p>(&self, path: &'p str) -> Option<&'p Path> {
         fn plain(path: &str) -> &Path {
@@ -127,10 +129,10 @@ impl VolumeMount<'_> {
     }
 }
 
-/// The volumes among `resources`. Those that are used for the first time are created.
+/// The volumes in `resources`. Creates the directory of each volume on first use.
 ///
 /// # Errors
-/// When the directory of a volume is missing, or its disk has no directory or refuses.
+/// If a volume's data is missing, its disk has no directory, or an I/O operation fails.
 pub(crate) fn find<'a>(
     directories: &Directories,
     resources: &'a Resources,
@@ -155,7 +157,7 @@ pub(crate) fn find<'a>(
 /// Links the volumes among `resources` into a new sandbox, each at its own path.
 ///
 /// # Errors
-/// As [`find`], and when the path of a volume leads out of the sandbox.
+/// As for [`find`], and when the path of a volume leads out of the sandbox.
 pub(crate) fn link(
     directories: &Directories,
     sandbox: &Path,
@@ -171,12 +173,12 @@ pub(crate) fn link(
     )
 }
 
-/// Links the volumes among `resources` into a sandbox that is in use. `needed` are all resources of
-/// tasks in the sandbox. A link to a volume that is not among them is replaced, because that
-/// volume's task has ended.
+/// Links the volumes in `resources` into a sandbox that is in use. `needed` lists the resources of
+/// all tasks in the sandbox. A link to a volume that is not in `needed` is replaced, because that
+/// volume's task has finished.
 ///
 /// # Errors
-/// As [`link`], and when something else has the path of a volume.
+/// See [`link`]. Also fails if something else occupies a volume's path.
 pub(crate) fn add(
     directories: &Directories,
     sandbox: &Path,

@@ -1,13 +1,14 @@
-//! Ends an agent's containers when the agent is gone, and rotates their [`output`] all the time.
+//! The watchdog, which kills an agent's containers when the agent is gone, and rotates their
+//! [`output`] at all times.
 //!
-//! Each agent starts a watchdog, a small process that outlives it. An agent holds the lock on the
-//! directory with the files of its containers for as long as it lives, and its watchdog waits for
-//! that lock. The kernel releases the lock however the agent ended. Then containers that must not
-//! outlive their agent are ended at once, and the others if no agent has come back in time, or if
-//! the agent's work directory was deleted.
+//! Each agent starts a watchdog, a small process that outlives it. The agent holds a lock on its
+//! run directory while it lives, and the watchdog waits for that lock. The kernel releases the lock
+//! however the agent exits. The watchdog then immediately kills the containers that must not
+//! outlive their agent. It kills the others if no agent returns in time, or if the work directory
+//! was deleted.
 //!
-//! A restarted agent ends the watchdog of the previous one, but only after it has recovered its
-//! containers. So an agent that always fails before that does not keep its containers alive.
+//! A restarted agent kills the previous watchdog only after it has recovered its containers. An
+//! agent that keeps crashing before that point therefore does not keep its containers alive.
 
 use super::Containers;
 use super::output;
@@ -31,12 +32,12 @@ use tepui_core::agent::AgentNode;
 use tepui_isolation::network::{Networks, OwnChildren};
 use tepui_node::driver::Handle;
 
-/// The subcommand of a watchdog. Its argument is how many milliseconds it waits for an agent. It runs
-/// in the directory with the files of containers.
+/// The process argument that selects the watchdog. The next argument is how many milliseconds to
+/// wait for an agent. The watchdog runs in the run directory.
 pub const ARGUMENT: &str = "keeper";
 
-/// The directory for the agent's own files, in its work directory. Without it, the work directory
-/// was deleted, at least as far as possible.
+/// The agent's own directory inside its work directory. If it is missing, the work directory counts
+/// as deleted.
 const META: &str = "meta";
 
 /// The watchdog's log, in the agent's work directory.
@@ -45,7 +46,7 @@ const LOG: &str = "meta/keeper.log";
 /// The path of this program. `current_exe` would name a deleted file after the binary was replaced.
 const BINARY: &str = "/proc/self/exe";
 
-/// The file that names the watchdog in charge, by its pid and start time.
+/// The file that identifies the active watchdog by its PID and start time.
 const PID_FILE: &str = "keeper";
 
 /// The file that tells how the networks of containers are managed.
@@ -54,16 +55,16 @@ const NETWORKS: &str = "networks";
 /// How often a watchdog checks the containers that outlive their agent.
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The pause before a watchdog that ended by itself is replaced.
+/// The pause before restarting a watchdog that exited unexpectedly.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
 
 /// How often to check whether the agent has recovered its containers.
 const RECOVERY_POLL: Duration = Duration::from_millis(20);
 
-/// Serves [`ARGUMENT`].
+/// The entry point of the watchdog process, which is started with [`ARGUMENT`].
 ///
 /// # Errors
-/// When the files of containers cannot be read.
+/// If the containers' files cannot be read.
 pub fn run(mut arguments: impl Iterator<Item = OsString>) -> io::Result<()> {
     let millis = arguments
         .next()
@@ -86,7 +87,7 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> io::Result<()> {
     let mut reported = Vec::new();
     loop {
         let lock = match run_dir.lock() {
-            // The agent ended in order, and had no containers.
+            // The agent shut down cleanly, without containers.
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             lock => lock?,
         };
@@ -105,7 +106,7 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> io::Result<()> {
         }
         let left = end_containers(&run_dir, files, networks.as_ref(), overdue)?;
         if overdue {
-            eprintln!("no agent came back within {timeout:?}: all containers ended but {left}");
+            eprintln!("no agent came back within {timeout:?}: killed all containers but {left}");
         }
         if left == 0 {
             run_dir.remove();
@@ -119,10 +120,10 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> io::Result<()> {
     }
 }
 
-/// Starts the thread that rotates output. The watchdog's other work goes on if that fails.
+/// Starts the thread that rotates output. If that fails, the watchdog's other work continues.
 fn rotate_output(run_dir: RunDir, work_dir: WorkDir) {
     let report = |error: io::Error| {
-        // The directory is missing if the agent has ended without containers.
+        // The directory is missing if the agent has stopped without containers.
         if error.kind() != io::ErrorKind::NotFound {
             eprintln!("the output of containers is not rotated: {error}");
         }
@@ -133,8 +134,8 @@ fn rotate_output(run_dir: RunDir, work_dir: WorkDir) {
     }
 }
 
-/// Ends the containers that may not go on without an agent: all of them, if no agent comes back.
-/// Returns how many are left.
+/// Kills the containers that must not run without an agent, or all containers if no agent has
+/// returned. Returns how many are left.
 fn end_containers(
     run_dir: &RunDir,
     files: ContainerFiles,
@@ -151,11 +152,11 @@ fn end_containers(
             left += 1;
             continue;
         }
-        // Once a container's first process has ended, its other processes must end as well.
+        // Once a container's first process has exited, its other processes must end as well.
         let has_ended = !file.is_of_this_boot() || tree.kill(&adopters).is_ok();
         if is_kept || !has_ended {
-            // The files of a container that has ended stay: an agent that comes back reports how it
-            // ended.
+            // Keep the files of an exited container, so that a returning agent can report its exit
+            // status.
             left += 1;
             continue;
         }
@@ -200,7 +201,7 @@ pub async fn supervise(containers: Containers, timeout: Duration, node: Handle<A
     let settings = containers.settings();
     let run_dir = &settings.run_dir;
     for orphan in run_dir.orphans().into_iter().filter(RunDir::is_free) {
-        // Its watchdog was killed. This one ends at once.
+        // The orphaned directory's watchdog was killed. A new one cleans up and exits immediately.
         if let Err(error) = start(&reaper, settings, &orphan, Duration::ZERO) {
             tracing::warn!(%error, "cannot remove {}", orphan.root().display());
         }
@@ -220,7 +221,7 @@ pub async fn supervise(containers: Containers, timeout: Duration, node: Handle<A
                 let status = child.exited.await;
                 tracing::warn!(
                     ?status,
-                    "the watchdog of the containers ended; starting another"
+                    "the watchdog of the containers exited; starting another"
                 );
             }
         }
@@ -257,7 +258,7 @@ fn start(
     started.inspect(|child| super::isolation::leave_service(child.pid))
 }
 
-/// Waits until the agent has recovered its containers. False if the agent ends first.
+/// Waits until the agent has recovered its containers. False if the agent stops first.
 async fn has_recovered(node: &Handle<AgentNode>) -> bool {
     loop {
         let stage = node
@@ -271,11 +272,11 @@ async fn has_recovered(node: &Handle<AgentNode>) -> bool {
     }
 }
 
-/// Ends the watchdog of the previous agent, and puts the new one in charge.
+/// Kills the previous agent's watchdog, and records the new one as active.
 fn put_in_charge(run_dir: &RunDir, pid: u32) -> io::Result<()> {
     let path = run_dir.root().join(PID_FILE);
     if let Some(previous) = named_in(&path).filter(|previous| previous.pid != pid) {
-        // The watchdog may have ended already.
+        // The watchdog may have exited already.
         let _ = previous.signal(Signal::KILL);
     }
     fs::write(path, identity(pid))

@@ -78,7 +78,7 @@ impl Containers {
             let (child, kills) = started.unwrap_or_else(|panic| Err(panic.to_string()))?;
             let kills = running.insert(kills);
             let status = child.exited.await.map_err(|error| error.to_string());
-            // Another process may receive its pid from now on.
+            // The supervisor was reaped, so its PID may be reused from now on.
             kills.supervisor = None;
             status
         };
@@ -91,7 +91,7 @@ impl Containers {
             Ok(result) => result,
             Err(_) => {
                 stop.request();
-                // Wait for the kills, so that the processes of several attempts cannot add up.
+                // Wait for the kills, so that processes from several attempts cannot accumulate.
                 let _ = tokio::task::spawn_blocking(move || drop(running)).await;
                 Err(format!("it took longer than {timeout:?}"))
             }
@@ -101,7 +101,7 @@ impl Containers {
     /// Appends a line to the `stderr` in a container's sandbox.
     ///
     /// # Errors
-    /// When the disk refuses, or when the task has deleted or replaced the file.
+    /// When an I/O operation fails, or when the task has deleted or replaced the file.
     pub(crate) async fn write_stderr(
         &self,
         container: &TaskContainer,
@@ -146,7 +146,7 @@ pub(super) fn program_in_docker(command: &CommandInfo) -> tepui_docker::Program 
     }
 }
 
-/// Kills a program, its supervisor and its descendants, unless it has ended. Blocks.
+/// Kills a running program, its supervisor and its descendants when dropped. Blocks.
 ///
 /// An orphan that has left the session and cleared its environment (`setsid env -i`) is not found,
 /// and survives.
@@ -163,8 +163,8 @@ impl Drop for KillOnDrop {
         let Some(supervisor) = self.supervisor else {
             return;
         };
-        // In a container's namespaces, the program has a session of its own, and the container's
-        // first process adopts its orphans.
+        // In a container's namespaces, the program has its own session, and the container's first
+        // process adopts its orphans.
         let program = match self.init.and_then(|_| first_process(supervisor.pid)) {
             // Check after the lookup: the supervisor's PID may have been reused.
             Some(program) if supervisor.exists() => Some(program),
@@ -180,7 +180,8 @@ impl Drop for KillOnDrop {
                 root: root.pid,
                 root_start_ticks: root.start_ticks,
                 marker: self.marker.clone(),
-                // The cgroup also has the container's other processes.
+                // Do not kill through the cgroup, which also contains the container's other
+                // processes.
                 group: None,
             };
             if let Err(error) = tree.kill(&adopters) {

@@ -1,11 +1,11 @@
-//! Answers that the calls of an agent's operator API have in common.
+//! Responses that the calls of an agent's operator API have in common.
 
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use tepui_mesos::media::{Codec, Refusal};
 use tepui_mesos::v1::agent::Response as Answer;
 
-/// The answer to an invalid call.
+/// The response to an invalid call.
 pub(super) fn invalid(text: &str) -> Refusal {
     Refusal::bad(format!("Failed to validate agent::Call: {text}"))
 }
@@ -23,7 +23,7 @@ pub(super) fn inner<T>(part: Option<T>, name: &str) -> Result<T, Refusal> {
     part.ok_or_else(|| invalid(&format!("Expecting '{name}' to be present")))
 }
 
-/// An answer that consists of one message.
+/// A response that consists of one message.
 pub(super) fn encoded(codec: Codec, answer: &Answer) -> Response {
     let kind = [(header::CONTENT_TYPE, codec.media_type())];
     let body = codec.encode(answer);

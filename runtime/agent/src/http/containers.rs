@@ -48,7 +48,7 @@ fn refusal(error: NestedError, name: &[String]) -> Refusal {
     }
 }
 
-/// Serves one call. `hangup` closes its connection.
+/// Handles one call. `hangup` closes its connection.
 pub(super) async fn serve(
     agent: &AgentHttp,
     sender: &Sender,
@@ -96,7 +96,7 @@ pub(super) async fn serve(
     }
 }
 
-/// Runs `work`, which may block, on a thread of its own.
+/// Runs `work`, which may block, on its own thread.
 async fn aside(
     work: impl FnOnce() -> Result<(), NestedError> + Send + 'static,
 ) -> Result<(), NestedError> {
@@ -104,7 +104,7 @@ async fn aside(
     done.unwrap_or_else(|panic| Err(NestedError::Failed(panic.to_string())))
 }
 
-/// Starts a container that is killed when its answer ends.
+/// Starts a container that is killed when the response stream ends.
 async fn launch_session(
     agent: &AgentHttp,
     name: Name,
@@ -117,8 +117,9 @@ async fn launch_session(
     // which cancels the start.
     let _left = StopOnDrop(stop.clone());
     let agent = agent.clone();
-    // The client may also leave just after the container was started. So another tokio task makes
-    // the answer: it runs to its end, and dropping its unused answer kills the container.
+    // The client may also disconnect just after the container has started. A separate tokio task
+    // therefore builds the response: it always completes, and dropping an unused response kills the
+    // container.
     let answering = tokio::spawn(async move {
         launch(&agent, &name, part, Some(stop)).await?;
         let session = agent
@@ -250,7 +251,7 @@ async fn wait(
 /// Other containers write to files.
 fn session_of(agent: &AgentHttp, name: &Name) -> Result<Session, Refusal> {
     agent.nested.session(name).map_err(|error| {
-        // As in Mesos, this is also the answer if only the outermost container exists.
+        // As in Mesos, this is also the response if only the outermost container exists.
         if parent(agent, &name[..1]).is_some() {
             let text = "I/O switchboard server was disabled for this container";
             return refused(StatusCode::INTERNAL_SERVER_ERROR, text);

@@ -193,7 +193,7 @@ impl AgentHttp {
             .unwrap_or_default()
     }
 
-    /// Finds a path in a sandbox, if the caller has the right to that sandbox.
+    /// Resolves a path in a sandbox, if the caller has permission to access that sandbox.
     fn locate(&self, caller: &Caller, path: &str) -> Result<Located, PathError> {
         let located = Located::new(&self.work_dir, &self.agent_id(), path)?;
         if caller.sees_all() {
@@ -247,7 +247,7 @@ impl AgentHttp {
         let agent = self.clone();
         let caller = caller.clone();
         let reading = tokio::task::spawn_blocking(move || {
-            // Nothing is read at this offset, which is behind the end of any file.
+            // The default offset is past the end of any file, so nothing is read.
             let offset = portion.offset.unwrap_or(u64::MAX);
             let ((piece, missed), size) = match agent.open(&caller, &path)? {
                 Opened::Output(mut kept) => {

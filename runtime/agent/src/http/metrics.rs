@@ -15,7 +15,7 @@ use tepui_node::http::metrics::{amount, of_host};
 use tepui_node::http::prometheus;
 use tepui_node::http::reply::{Parameters, json};
 
-/// Answers `/metrics/snapshot`.
+/// Handles `/metrics/snapshot`.
 pub async fn snapshot(State(agent): State<AgentHttp>, asked: Parameters) -> Response {
     if let Some(refused) = tepui_node::http::reply::bad_timeout(&asked) {
         return refused;
@@ -23,7 +23,7 @@ pub async fn snapshot(State(agent): State<AgentHttp>, asked: Parameters) -> Resp
     json(&all(&agent).await, asked.jsonp())
 }
 
-/// Answers `/metrics`.
+/// Handles `/metrics`.
 pub async fn for_prometheus(State(agent): State<AgentHttp>) -> Response {
     prometheus::answer(&all(&agent).await, &OF_AGENT, "")
 }

@@ -1,5 +1,5 @@
-//! What an agent serves: the v1 executor and operator APIs, Mesos' classic pages such as `/state`,
-//! and files; each with and without the prefix that Mesos' agents have.
+//! What an agent serves: the v1 executor and operator APIs, Mesos' legacy endpoints such as
+//! `/state`, and files; each with and without the prefix that Mesos' agents have.
 
 mod answer;
 mod containers;
@@ -92,7 +92,7 @@ impl AgentHttp {
 }
 
 impl AgentHistory {
-    /// The executors that have not ended.
+    /// The executors that have not exited.
     fn executors(&self) -> impl Iterator<Item = &ExecutorEntry> {
         self.frameworks.values().flat_map(|f| f.executors.values())
     }
@@ -107,7 +107,7 @@ impl AgentHistory {
 /// Mesos' prefix for an agent's endpoints.
 const PREFIX: &str = "/slave(1)";
 
-/// All that an agent serves, behind its gate. `others` are routes with states of their own.
+/// All that an agent serves, behind its gate. `others` are routes with their own states.
 pub fn router(agent: &AgentHttp, executors: &ExecutorApi, gate: Gate, others: Routes) -> Router {
     let recognizer = Arc::new(Recognizer::new(agent, executors, gate.clone()));
     let all = routes(agent, executors).merge(others);

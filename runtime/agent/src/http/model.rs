@@ -1,4 +1,4 @@
-//! Parts of the classic state pages, in their JSON format.
+//! Parts of the legacy endpoints, in their JSON format.
 
 use serde_json::{Map, Value, json};
 use tepui_core::model::{TaskState, TaskStatus};
@@ -14,7 +14,7 @@ use tepui_node::http::amounts::{Counted, role_of, user_of};
 /// Resources that the pages always list, even if the amount is 0.
 const ALWAYS: [&str; 4] = ["disk", "mem", "gpus", "cpus"];
 
-/// Amounts by name. Revocable resources have entries of their own, e.g. `cpus_revocable`.
+/// Amounts by name. Revocable resources have their own entries, e.g. `cpus_revocable`.
 #[must_use]
 pub fn amounts(resources: &Resources) -> Value {
     let mut sums: Map<String, Value> = ALWAYS
@@ -66,7 +66,7 @@ fn status(status: &TaskStatus) -> Value {
     }
     if let Some(container) = &more.container_status {
         let mut container = message(&**container);
-        // The classic pages do not have this field.
+        // The legacy endpoints do not have this field.
         if let Some(fields) = container.as_object_mut() {
             fields.remove("executor_pid");
         }
@@ -78,7 +78,7 @@ fn status(status: &TaskStatus) -> Value {
     shown
 }
 
-/// A message of the API in the JSON format of the classic pages.
+/// A message of the API in the JSON format of the legacy endpoints.
 pub fn message<M: tepui_mesos::reflect::Message>(message: &M) -> Value {
     serde_json::from_slice(&tepui_mesos::json::encode(message)).unwrap_or_default()
 }

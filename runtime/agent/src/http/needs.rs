@@ -1,4 +1,4 @@
-//! What each route of an agent, and each call of its operator API, needs in a secure cluster.
+//! The permissions that each route and each operator API call requires in a secure cluster.
 
 use super::PREFIX;
 use super::answer::refused;
@@ -16,14 +16,15 @@ const STATISTICS: &str = "/monitor/statistics";
 pub(super) const CONTAINERS: &str = "/containers";
 pub(super) const FILES: &str = "/files/debug";
 
-/// A route's path without the prefix and the ending that it may also have.
+/// A route's path without its optional prefix and suffix.
 pub(super) fn plain_path(head: &Parts) -> &str {
     let path = head.uri.path();
     let path = path.strip_prefix(PREFIX).unwrap_or(path);
     path.strip_suffix(".json").unwrap_or(path)
 }
 
-/// The table of the gate. Requests of recognized executors do not pass through it.
+/// The permission that the gate requires for a route. Requests from authenticated executors bypass
+/// the gate.
 pub(super) fn of_route(head: &Parts) -> Option<Need> {
     Some(match plain_path(head) {
         "/health" | "/version" => Need::Public,
@@ -42,10 +43,10 @@ pub(super) fn of_route(head: &Parts) -> Option<Need> {
     })
 }
 
-/// What a call needs before its handler runs.
+/// The permission that a call requires before its handler runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CallNeed {
-    /// Any name.
+    /// Any authenticated caller.
     Named,
     /// The action on the whole cluster.
     Whole(Action),
@@ -57,7 +58,7 @@ pub(super) enum CallNeed {
     Container(Action, Action),
 }
 
-/// This has no arm for other calls, so a new one does not compile without a decision.
+/// The match has no wildcard arm, so that every new call must be given a permission.
 pub(super) const fn of_call(kind: Type) -> CallNeed {
     use Action as A;
     use CallNeed::{Container, Endpoint, Named, Partly, Whole};
@@ -107,11 +108,13 @@ pub(super) const fn of_call(kind: Type) -> CallNeed {
 }
 
 impl CallNeed {
+    /// Checks the caller's permission.
+    ///
     /// # Errors
-    /// The answer 403.
+    /// Returns 403 if the caller lacks it.
     pub(super) fn check(self, caller: &Caller) -> Result<(), Refusal> {
         let (action, object) = match self {
-            // A container is checked once its name was read.
+            // Permissions on a container are checked later, once its name has been parsed.
             CallNeed::Named | CallNeed::Container(..) => return Ok(()),
             CallNeed::Partly(action) if caller.rights().allows_some(action) => return Ok(()),
             CallNeed::Partly(action) | CallNeed::Whole(action) => (action, Object::CLUSTER),

@@ -27,11 +27,11 @@ use tepui_node::http::{body, ending, process};
 /// How long a call's body may take to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Serves one call.
+/// Handles one call.
 pub async fn serve(State(agent): State<AgentHttp>, request: Request) -> Response {
     let (head, body) = request.into_parts();
     let sender = Sender::in_head(&head);
-    // The certificate of another agent proves a name, but has no right to any call.
+    // Another agent's certificate authenticates the caller, but grants no permissions.
     if sender.caller.rights().may.is_empty()
         && sender.caller.rights().acls.is_none()
         && let Err(refused) = sender.caller.require(Action::ViewCluster, &Object::CLUSTER)

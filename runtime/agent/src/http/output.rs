@@ -1,8 +1,9 @@
-//! `stdout` and `stderr` in the answers of `/files`. Their offsets count from the container's
-//! start, and output before some offset may be deleted.
+//! Serves `stdout` and `stderr` through `/files`. Offsets count from the container's start, and
+//! older output may have been deleted.
 //!
-//! Many clients add the length of each answer to their offset, and `READ_FILE` has no other way. So
-//! deleted output is replaced by notices of the same length, unless the client asks for `exact`.
+//! Many clients advance their offset by the length of each response, and `READ_FILE` offers no
+//! alternative. Deleted output is therefore replaced by a notice of the same length, unless the
+//! client sets `exact`.
 
 use crate::container::output::{Kept, Piece};
 use axum::http::StatusCode;
@@ -45,8 +46,8 @@ pub(super) fn read(
     Ok((piece, missed))
 }
 
-/// Reads on from an offset. The length of a download is sent first, so what is deleted before the
-/// client has received it must be replaced.
+/// Reads sequentially from an offset. A download's length is sent first, so output that is deleted
+/// before the client receives it must be replaced by a notice.
 struct Reader {
     kept: Kept,
     offset: u64,
@@ -62,8 +63,8 @@ impl Read for Reader {
     }
 }
 
-/// The output from `from` on, as a download. If some of it is deleted and `is_exact`, the answer is
-/// 410 with the oldest offset that is kept.
+/// The output from `from` on, as a download. If some of it is deleted and `is_exact`, the response
+/// is 410 with the oldest offset that is kept.
 pub(super) fn download_from(kept: Kept, from: u64, is_exact: bool, name: &str) -> Response {
     if is_exact && from < kept.first() {
         return (StatusCode::GONE, kept.first().to_string()).into_response();

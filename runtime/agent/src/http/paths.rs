@@ -47,9 +47,9 @@ pub struct Entry {
 pub enum PathError {
     /// The file does not exist or may not be read.
     NotFound,
-    /// The caller has no right to the file. Contains the answer's text.
+    /// The caller lacks permission to read the file. Contains the response text.
     Forbidden(String),
-    /// The request is invalid. Contains the answer's text.
+    /// The request is invalid. Contains the response's text.
     Invalid(&'static str),
     /// A system call failed.
     Failed(io::Error),
@@ -141,8 +141,8 @@ impl Located {
         })
     }
 
-    /// Keeps the path within its own sandbox, if `check` accepts that open directory. Only the
-    /// agent can have made the links on the way to a sandbox.
+    /// Confines the path to its own sandbox, if `check` accepts the open sandbox directory. Only
+    /// the agent can have created the symlinks that lead to a sandbox.
     pub(super) fn confine(
         self,
         check: impl FnOnce(&OwnedFd) -> Result<(), PathError>,
@@ -194,7 +194,7 @@ impl Located {
             if name == "." || name == ".." {
                 continue;
             }
-            // Skip entries that were deleted meanwhile.
+            // Skip entries that were deleted in the meantime.
             let Ok(stat) = stat_at(&directory, &name) else {
                 continue;
             };

@@ -10,10 +10,11 @@ use tepui_mesos::v1::agent::Call;
 use tepui_mesos::v1::agent::call::Type;
 use tepui_node::http::reply::empty;
 
-/// Serves one call.
+/// Handles one call.
 ///
 /// # Errors
-/// If the call's part is missing or would add or update a provider. The texts are those of Mesos.
+/// If the call's field is missing, or the call would add or update a provider. The messages match
+/// Mesos.
 pub(super) fn serve(kind: Type, call: Call) -> Result<Response, Refusal> {
     let field = kind.name().to_lowercase();
     match kind {

@@ -16,13 +16,13 @@ use tepui_node::access::Caller;
 use tepui_node::http::ending;
 use tepui_node::http::reply::{Parameters, json};
 
-/// The most tasks in an answer.
+/// The maximum number of tasks in a response.
 const FOUND_MAX: usize = 32;
 
-/// The most executors whose directories are compared.
+/// The maximum number of executors whose directories are compared.
 const DIRECTORIES_MAX: usize = 500_000;
 
-/// The longest name or message in an answer, in characters.
+/// The longest name or message in a response, in characters.
 const TEXT_MAX: usize = 1_000;
 
 /// Marathon's custom executors have the id of their task with this prefix.
@@ -50,8 +50,8 @@ impl TaskQuery {
 /// Tasks by their ids, for each framework and executor.
 type Recorded = BTreeMap<(String, String), BTreeMap<String, TaskEntry>>;
 
-/// Answers `/sandboxes?name=..[&framework_id=..]`. A task with this very id comes first, and then
-/// the newest.
+/// Handles `/sandboxes?name=..[&framework_id=..]`. An exact match comes first, then the newest
+/// tasks.
 pub async fn find(State(agent): State<AgentHttp>, caller: Caller, asked: Parameters) -> Response {
     let sought = TaskQuery {
         name: asked.get("name").unwrap_or_default().to_owned(),

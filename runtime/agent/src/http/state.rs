@@ -1,4 +1,4 @@
-//! An agent's classic pages: state, containers, resource usage, flags, version.
+//! An agent's legacy endpoints: state, containers, resource usage, flags, version.
 
 use super::convert;
 use super::needs::{CONTAINERS, CallNeed};
@@ -214,7 +214,7 @@ pub async fn containers(
     json(&shown, given.jsonp())
 }
 
-/// The answer of `/containers` to an unsupported combination of parameters.
+/// The response of `/containers` to an unsupported combination of parameters.
 const BAD_QUERY: &str = "Supported query parameters are container_id only, framework_id only, or \
                          executor_id and framework_id only";
 

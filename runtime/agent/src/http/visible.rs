@@ -9,8 +9,8 @@ use tepui_node::access::objects::{Owner, roles_of};
 pub(super) const OF_STATE: &[Action] = &[Action::ViewExecutors, Action::ViewTasks];
 
 impl AgentHttp {
-    /// A copy of the history with only the executors on which `rights` allow all `actions`, and
-    /// the frameworks that they may view.
+    /// A copy of the history that contains only the frameworks that the caller may view, and the
+    /// executors on which it may perform all `actions`.
     pub(super) fn visible(&self, rights: &Rights, actions: &[Action]) -> AgentHistory {
         // Hold the lock only for the copy, because all that follows takes longer.
         let mut history = self.history.lock().clone();

@@ -1,10 +1,10 @@
-//! `/volumes` lists the persistent volumes with their use.
+//! `/volumes` lists the persistent volumes and their usage.
 //!
 //! `/volumes/archive?role=ROLE&ids=ID,ID`: `GET` saves the persistent volumes of one instance as a
-//! tar, and `PUT` fills empty ones from such a tar.
+//! tar archive, and `PUT` fills empty volumes from such an archive.
 //!
-//! A complete archive ends with zeros. If the agent fails after it began to answer, it appends a
-//! zero and the reason instead.
+//! A complete archive ends with zeros. If the agent fails after the response has started, it
+//! appends a zero byte and the reason instead.
 
 use super::AgentHttp;
 use crate::container::volumes::transfer::{self, Staged, VolumeLocation};
@@ -35,18 +35,18 @@ use tokio::time::timeout;
 pub(super) const LIST: &str = "/volumes";
 pub(super) const PATH: &str = "/volumes/archive";
 
-/// Each transfer has a thread, and a few chunks in memory.
+/// Limits concurrent transfers. Each uses a thread and a few chunks of memory.
 static TRANSFERS: Semaphore = Semaphore::const_new(4);
 const CHUNK_BYTES: usize = 256 << 10;
 const CHUNKS_MAX: usize = 4;
 
-/// The most volumes of one request.
+/// The maximum number of volumes of one request.
 const VOLUMES_MAX: usize = 100;
 
-/// How long a client may neither send nor receive.
+/// The timeout for a client that neither sends nor receives.
 const STALL: Duration = Duration::from_secs(60);
 
-/// How long a refused archive is still read, so that its sender receives the answer.
+/// How long to keep reading a rejected archive, so that its sender receives the response.
 const LINGER: Duration = Duration::from_secs(5);
 
 /// How often a save checks whether a task has started.
@@ -73,15 +73,15 @@ impl Named {
             && volume.is_some_and(|volume| self.ids.iter().any(|id| **id == *volume.id))
     }
 
-    /// The containers that the agent remembers with one of the volumes, and whether each uses it
-    /// now.
+    /// The recorded containers that have one of the volumes, and whether each is using it now.
     fn users(&self, history: &SharedHistory) -> BTreeMap<ContainerId, bool> {
         let are_in = |resources: &Resources| resources.iter().any(|item| self.has(item));
         let user = |executor: &ExecutorEntry, runs: bool| {
             let tasks = executor.tasks.values().chain(&executor.completed_tasks);
             let tasks = Vec::from_iter(tasks.filter(|task| are_in(&task.info.resources)));
             let is_own = are_in(&executor.info.resources);
-            // A command task's processes may outlast its last update. Other executors live on.
+            // A command task's processes can outlive its last update. Other executors keep running
+            // after their tasks finish.
             let is_live = |task: &&TaskEntry| executor.command || !task.state().is_terminal();
             let uses = runs && (is_own || tasks.iter().any(is_live));
             (is_own || !tasks.is_empty()).then(|| (executor.container_id.clone(), uses))
@@ -96,7 +96,7 @@ impl Named {
         each.filter_map(|(one, runs)| user(one, runs)).collect()
     }
 
-    /// Finds the volumes, and checks the caller's right to each.
+    /// Finds the volumes, and checks the caller's permission for each.
     async fn find(
         &self,
         agent: &AgentHttp,
@@ -129,7 +129,7 @@ impl Named {
         if stored.len() != self.ids.len() {
             return Err(text(StatusCode::NOT_FOUND, "it has no such volume"));
         }
-        // The wipe of a new volume is ordered before its creation is reported.
+        // A new volume's wipe is queued before its creation is reported.
         if is_new || transfer::is_wiping() {
             let why = "it is creating or deleting a volume: try again";
             return Err(text(StatusCode::SERVICE_UNAVAILABLE, why));
@@ -155,7 +155,7 @@ fn check_present(directories: &Directories, stored: &[VolumeLocation]) -> io::Re
     checked.map_err(io::Error::other)
 }
 
-/// What both methods need before they begin.
+/// Performs the checks that `GET` and `PUT` have in common.
 async fn admit(
     agent: &AgentHttp,
     caller: &Caller,
@@ -180,7 +180,7 @@ async fn admit(
         .map_err(|_| text(StatusCode::SERVICE_UNAVAILABLE, busy))?;
     let directories = agent.directories();
     let volumes = stored.clone();
-    // The thread keeps the permit, so that a disk that hangs cannot collect threads.
+    // The thread holds the permit, so that a hung disk cannot accumulate threads.
     let checked = on_thread(move || check_present(&directories, &volumes).map(|()| permit));
     let checked = checked.await.map_err(|_| ending())?;
     let permit = checked.map_err(|error| text(StatusCode::GONE, error.to_string()))?;
@@ -254,7 +254,7 @@ fn write_archive(directories: &Directories, stored: &[VolumeLocation], mut sink:
     let saved = transfer::save(stored, &mut buffered);
     // After a failure, the rest of the buffer is of no use.
     let _ = buffered.into_parts();
-    // A directory that has disappeared meanwhile was saved as an empty one.
+    // A directory that has disappeared in the meantime was saved as an empty one.
     let saved = saved.and_then(|()| check_present(directories, stored));
     if let Err(error) = saved.and_then(|()| sink.check()) {
         let reason = format!("\0{}", error.to_string().replace('\0', ""));
@@ -291,7 +291,7 @@ pub(super) async fn save(
                 return hangup.now();
             }
         }
-        // After a panic, the answer must not end as a complete one does.
+        // After a panic, the response must not look like a complete archive.
         if writer.await.is_err() {
             hangup.now();
             answer.closed().await;
@@ -301,7 +301,7 @@ pub(super) async fn save(
     Ok((kind, Body::new(Records::new(body))).into_response())
 }
 
-/// Not in the runtime's pool: the end of the agent would wait for the work.
+/// Runs `work` on a dedicated thread. Work in tokio's blocking pool would delay the agent's exit.
 fn on_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> oneshot::Receiver<T> {
     let (done, result) = oneshot::channel();
     // If there is no thread, the receiver fails.
@@ -334,7 +334,7 @@ async fn receive(mut body: Body, chunks: mpsc::Sender<Bytes>) {
     while let Ok(Some(Ok(frame))) = timeout(STALL, body.frame()).await {
         let chunk = frame.into_data().unwrap_or_default();
         if chunks.send(chunk).await.is_err() {
-            // Closing with unread bytes resets the connection, and the answer could be lost.
+            // Closing with unread bytes resets the connection, and the response could be lost.
             let rest = async { while let Some(Ok(_)) = body.frame().await {} };
             return drop(timeout(LINGER, rest).await);
         }
@@ -358,7 +358,7 @@ pub(super) async fn fill(
         io::ErrorKind::InvalidData => text(StatusCode::UNPROCESSABLE_ENTITY, error.to_string()),
         _ => text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
     };
-    // A team must not get a program of root onto a host.
+    // An untrusted caller must not be able to place a root-owned program on a host.
     let volumes = stored.clone();
     let is_trusted = caller.rights().is_admin();
     let staged = on_thread(move || {
@@ -366,7 +366,7 @@ pub(super) async fn fill(
         Staged::read(&volumes, Source { chunks, rest }, is_trusted)
     });
     let staged = staged.await.map_err(|_| ending())?.map_err(failed)?;
-    // The data of a volume that was destroyed meanwhile would never be deleted.
+    // The data of a volume that was destroyed in the meantime would never be deleted.
     let count = move |node: &tepui_core::agent::AgentNode| {
         node.total().iter().filter(|item| named.has(item)).count()
     };

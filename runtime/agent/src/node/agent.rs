@@ -1,4 +1,4 @@
-//! The agent's ports.
+//! The ports that connect the agent's state machine to the journal, the network and containers.
 
 mod host;
 mod report;
@@ -55,8 +55,8 @@ impl Ports<AgentNode> for AgentPorts {
                         super::masters_file::note(&message);
                         if let agent::ToAgent::Shutdown { message } = &message {
                             tracing::warn!(
-                                "the master shuts this agent down: {message}. Its tasks end. \
-                                 After another start, it asks to join as a new agent"
+                                "the master is shutting this agent down: {message}. Its tasks \
+                                 will be killed. If restarted, it will ask to join as a new agent"
                             );
                         }
                         let message = secrets::sealed(message);
@@ -64,7 +64,7 @@ impl Ports<AgentNode> for AgentPorts {
                     },
                     room: self.frames.clone(),
                 };
-                // The connection's tokio task ends by itself, so its handle is not needed.
+                // The connection's tokio task exits on its own, so its handle is not needed.
                 let target = self.found.target(address);
                 drop(dial(target, call, &self.masters, self.node.clone()));
             }
@@ -122,7 +122,7 @@ fn tell(notice: &Notice) {
     }
 }
 
-/// Forwards reports about containers to the agent's state machine, until the node ends.
+/// Forwards reports about containers to the agent's state machine, until the node stops.
 pub async fn forward_reports(mut reports: mpsc::Receiver<Report>, node: Handle<AgentNode>) {
     while let Some(report) = reports.recv().await {
         let input = match report {

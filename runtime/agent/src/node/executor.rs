@@ -1,7 +1,6 @@
-//! The agent's own executors, for command tasks and for groups of tasks. They run inside the
-//! agent's process. The tasks have containers, which outlive the agent if their framework has
-//! checkpointing enabled. A restarted agent makes the executors anew, and they continue with their
-//! tasks.
+//! The built-in executors for command tasks and task groups, which run inside the agent's process.
+//! Their tasks' containers outlive the agent if the framework has checkpointing enabled. A
+//! restarted agent recreates the executors, which then resume monitoring their tasks.
 
 pub mod checks;
 
@@ -36,8 +35,7 @@ use tokio::task::JoinHandle;
 /// The exit status of a process that SIGKILL has ended.
 const KILLED: i32 = 128 + 9;
 
-/// Launches an executor: the agent's own one, or that of a framework, which has a container of its
-/// own.
+/// Launches a built-in executor, or a custom executor in its own container.
 pub fn launch(launch: Arc<ContainerLaunch>, containers: Containers, agent: ExecutorApi) {
     let Some(in_groups) = is_for_groups(&launch) else {
         containers.launch(launch);
@@ -66,8 +64,8 @@ pub struct Resumed {
 }
 
 impl Resumed {
-    /// Takes over the agent's own executors that must survive its restart, and their containers
-    /// among `found`. Call this before the agent's first input.
+    /// Recreates the built-in executors that must survive a restart, and takes their containers out
+    /// of `found`. Call this before the agent's first input.
     #[must_use]
     pub fn all(
         machine: &mut AgentNode,
@@ -98,7 +96,7 @@ impl Resumed {
                 }
                 (task, previous)
             });
-            // The agent launches tasks again that it has not heard of.
+            // The agent relaunches any task that is not reported here.
             let known = with_containers
                 .filter(|(task, found)| found.is_some() || task.reported != TaskState::Staging);
             let tasks: Vec<_> = known.collect();
@@ -108,8 +106,8 @@ impl Resumed {
             let own = OwnExecutor::new(launch, in_groups, containers.clone(), agent.clone(), node);
             for previous in tasks.iter().filter_map(|(_, previous)| previous.as_ref()) {
                 containers.resume_outer_cgroup(&own.launch, previous);
-                // Only a container proves that the previous agent has completed the executor's
-                // sandbox. `set` fails if it was called for an earlier task.
+                // Only an existing container proves that the previous agent finished creating the
+                // executor's sandbox. `set` fails harmlessly if an earlier task has called it.
                 let _ = own.prepared.set(Ok(()));
             }
             resumed.push(Resumed { own, inputs, tasks });
@@ -117,7 +115,7 @@ impl Resumed {
         resumed
     }
 
-    /// Continues with the tasks, in the background.
+    /// Resumes the executor's tasks in the background.
     pub fn run(self) {
         tokio::spawn(self.own.run(self.inputs, self.tasks));
     }
@@ -131,9 +129,9 @@ type Running = (TaskContainer, v1::TaskInfo);
 struct TaskEntry {
     /// Cancels its start.
     stop: Stop,
-    /// Its container, once it was started.
+    /// The task's container, once it has started.
     container: Option<TaskContainer>,
-    /// Whether its container was sent SIGKILL.
+    /// Whether the task's container was sent SIGKILL.
     is_forced: bool,
 }
 
@@ -171,7 +169,7 @@ impl OwnExecutor {
         }
     }
 
-    /// Creates the sandbox of an executor for groups, unless that was done.
+    /// Creates the sandbox of a task group executor, unless that was done.
     async fn prepare(&self) -> Result<(), String> {
         if !self.in_groups {
             return Ok(());
@@ -180,7 +178,7 @@ impl OwnExecutor {
         self.prepared.get_or_init(prepare).await.clone()
     }
 
-    /// Runs the executor until all its tasks have ended and their updates were acknowledged, or
+    /// Runs the executor until all its tasks have exited and their updates were acknowledged, or
     /// until it is stopped. Then removes its container.
     async fn run(
         self,
@@ -272,16 +270,17 @@ impl OwnExecutor {
         });
     }
 
-    /// Continues with a task that a previous agent has launched.
+    /// Resumes a task that a previous agent launched.
     fn resume(&self, task: ResumedTask, previous: Option<RecoveredContainer>) {
         let Some(previous) = previous else {
             if task.reported == TaskState::Starting {
-                // The agent ended before the task's container was started.
+                // The agent stopped before the task's container was started.
                 self.start(task.info);
             } else {
                 let own = self.clone();
                 let gone = Err(String::from(
-                    "it ran, but its container is gone, as after an upgrade from 1cf39c78",
+                    "it ran, but its container is gone, as can happen after an upgrade from a \
+                     release before 0.2.0",
                 ));
                 tokio::spawn(async move { own.follow(&task.info, gone, Duration::ZERO).await });
             }
@@ -301,7 +300,7 @@ impl OwnExecutor {
                 Ok((resume.await?, described))
             };
             let container = resuming.await;
-            // A task that has ended meanwhile is judged by its exit status.
+            // If the task exited in the meantime, its exit status determines its state.
             let age = previous.file.process().and_then(|process| process.age());
             own.follow(&task.info, container, age.unwrap_or_default())
                 .await;
@@ -350,7 +349,7 @@ impl OwnExecutor {
     ) -> ContainerEnd {
         let task_id = task.task_id.clone();
         let watch = self.checks.enter(&task_id, &described, &container);
-        // The task may run for months.
+        // Free the description, because the task may run for months.
         drop(described);
         if let Some(mut watch) = watch {
             watch.completion = watch.completion.map(|most| most.saturating_sub(age));
@@ -369,7 +368,7 @@ impl OwnExecutor {
         let ended = container.ended.wait_for(Option::is_some).await;
         self.checks.forget(&task_id);
         let ended = ended.ok().and_then(|ended| ended.clone());
-        // The sender is gone only while the agent ends.
+        // The sender is gone only while the agent stops.
         ended.unwrap_or(ContainerEnd {
             status: None,
             limit: None,
@@ -418,7 +417,7 @@ async fn speak(mut to_say: mpsc::UnboundedReceiver<AgentInput>, agent: ExecutorA
 struct OwnPorts {
     own: OwnExecutor,
     said: mpsc::UnboundedSender<AgentInput>,
-    /// The agent's name for each of the executor's connections, by the name that the executor uses.
+    /// Maps the executor's ID for each connection to the agent's ID for it.
     peers: BTreeMap<Peer, Peer>,
 }
 
@@ -453,7 +452,7 @@ impl Ports<CommandExecutor> for OwnPorts {
 
 impl OwnPorts {
     fn say(&self, input: AgentInput) {
-        // The receiver is gone only when the agent ends.
+        // The receiver is gone only when the agent stops.
         let _ = self.said.send(input);
     }
 
@@ -493,9 +492,9 @@ impl OwnPorts {
     }
 }
 
-/// Continues with the executors of the agent's previous process, unless the agent cannot go on.
+/// Resumes the executors of the previous agent process, unless the agent refuses to continue.
 pub async fn resume_all(resumed: Vec<Resumed>, node: Handle<AgentNode>) {
-    // The agent decides with its first input whether it can go on.
+    // The agent decides on its first input whether it can continue.
     node.input(AgentInput::Tick).await;
     if node.inspect(AgentNode::is_over).await == Some(false) {
         resumed.into_iter().for_each(Resumed::run);

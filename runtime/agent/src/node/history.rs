@@ -91,7 +91,7 @@ pub struct ExecutorEntry {
 }
 
 impl ExecutorEntry {
-    /// Whether it is a program of the framework. All other executors are part of the agent.
+    /// Whether the framework supplies this executor. All other executors are built into the agent.
     #[must_use]
     pub fn is_custom(&self) -> bool {
         !self.command && self.kind != Some(Type::Default)

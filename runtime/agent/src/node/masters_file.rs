@@ -1,5 +1,5 @@
-//! Keeps the leader's list of masters in the file of `--masters_file`. With it, a restarted host
-//! finds the cluster although all masters that it was first given are gone.
+//! Keeps the leader's list of masters in `--masters_file`, so that a restarted host can find the
+//! cluster even if all its original masters are gone.
 
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -11,7 +11,7 @@ use tokio::sync::watch;
 /// The latest list. It is not set in an agent without the flag.
 static LATEST: OnceLock<watch::Sender<Arc<[MasterInfo]>>> = OnceLock::new();
 
-/// From now on writes the file when the agent has first registered, and when the list changes.
+/// Starts writing the file: after the first registration, and whenever the list changes.
 pub fn keep(path: PathBuf) {
     let mut latest = LATEST.get_or_init(watch::Sender::default).subscribe();
     tokio::spawn(async move {
@@ -20,7 +20,7 @@ pub fn keep(path: PathBuf) {
             let one = |master: &MasterInfo| format!("{}={}", master.id.0, master.address);
             let text = masters.iter().map(one).collect::<Vec<_>>().join(",") + "\n";
             let path = path.clone();
-            // The host's other parts read it, and need not be root.
+            // The host's other components read the file, and may not run as root.
             let write = move || replaced::write_public(&path, text.as_bytes());
             if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {
                 tracing::warn!(%error, "cannot store the list of masters");

@@ -41,7 +41,8 @@ pub struct Receiver {
     interface: &'static str,
     driver: Global<JObject<'static>>,
     user: Global<JObject<'static>>,
-    /// A thread of our own would search only the system's class loader.
+    /// The message classes, resolved in advance because a native thread would search only the
+    /// system class loader.
     classes: BTreeMap<&'static str, Global<JClass<'static>>>,
     /// The context class loader of the thread that has started the driver.
     loader: Global<JObject<'static>>,

@@ -192,7 +192,7 @@ pub(super) fn as_daemon(vm: &JavaVM, work: impl FnOnce(&mut Env<'_>) -> Result<(
     result
 }
 
-// Panics need an unwinder. With its own, the library needs no `libgcc_s`.
+// Panics require an unwinder. Linking one statically avoids a dependency on `libgcc_s`.
 #[link(name = "gcc_eh", kind = "static", modifiers = "+whole-archive,-bundle")]
 unsafe extern "C" {}
 
@@ -233,7 +233,7 @@ unsafe extern "C" fn _dl_find_object(address: usize, found: *mut DlFindObject) -
     }
     let unused = [0; 4];
     let frames = sought;
-    // SAFETY: the unwinder passes room for the whole struct.
+    // SAFETY: the unwinder passes a pointer that is valid for the whole struct.
     unsafe { found.write(DlFindObject { unused, frames }) };
     0
 }

@@ -1,4 +1,4 @@
-//! What the native methods do, as far as it needs more than one line.
+//! The implementations of the native methods that need more than one line.
 
 use super::callbacks::Receiver;
 use super::{Result, each, message, optional, text, throw};
@@ -22,7 +22,7 @@ use tepui_mesos_v1::v1::scheduler::Call;
 /// The release of Mesos whose native methods are all here.
 const VERSION: [i64; 3] = [1, 11, 0];
 
-/// The longest call: the default of `--max_request_bytes`, less room for ids.
+/// The maximum size of a call: the default of `--max_request_bytes`, minus space for IDs.
 const CALL_BYTES_MAX: usize = 63 << 20;
 
 /// The drivers, by the number in their field `__driver`. Unlike a pointer, a stale number is
@@ -180,7 +180,7 @@ pub(super) fn send(
     let driver = driver(env, this)?;
     match call.map(|call| encode(&call)) {
         None => Ok(driver.status()),
-        // A server would close the connection, which looks like its death.
+        // The server would close the connection, which would look like a crash.
         Some(call) if call.len() > CALL_BYTES_MAX => {
             let why = format!("a call has {} bytes: at most {CALL_BYTES_MAX}", call.len());
             throw(env, "IllegalArgumentException", &why)
@@ -216,7 +216,8 @@ pub(super) fn acknowledge(
     of: &JObject<'_>,
 ) -> Result<Status> {
     if acknowledges(env, this)? {
-        let why = "this driver acknowledges by itself: construct it without implicit ones";
+        let why = "this driver acknowledges updates automatically: construct it without implicit \
+                 acknowledgements";
         return throw(env, "IllegalStateException", why);
     }
     let call = calls::acknowledge(&message(env, of)?);

@@ -135,7 +135,7 @@ pub fn suppress(roles: Vec<String>) -> Call {
     }
 }
 
-/// `None` for an update that no agent repeats.
+/// The acknowledgement for an update, or `None` if no agent will resend the update.
 pub fn acknowledge(status: &TaskStatus) -> Option<Call> {
     let acknowledge = Some(call::Acknowledge {
         agent_id: Some(status.agent_id.clone()?),

@@ -22,14 +22,14 @@ pub struct Framework {
     info: FrameworkInfo,
     suppressed: BTreeSet<String>,
     constraints: Option<OfferConstraints>,
-    /// Whether these three have changed since a subscription was last made of them.
+    /// Whether the three fields above have changed since the last subscription was built.
     has_changed: bool,
     acknowledges: bool,
     has_registered: bool,
     has_aborted: bool,
     /// The ids of the offers that the scheduler holds. The master bounds their number.
     offers: BTreeSet<Option<String>>,
-    /// The agents of the tasks that were sent, and of which nothing was heard yet.
+    /// The agents of launched tasks for which no update has arrived yet.
     launches: BTreeMap<Option<String>, Option<AgentId>>,
 }
 
@@ -70,7 +70,7 @@ impl Framework {
         })
     }
 
-    /// Tells the scheduler. Returns the calls that must be sent first.
+    /// Notifies the scheduler of the subscription. Returns the calls that must be sent first.
     pub fn subscribed(&mut self, subscribed: Subscribed, driver: &Driver) -> Vec<Call> {
         self.info.id = subscribed.framework_id;
         let id = Argument::of("FrameworkID", self.info.id.as_ref());
@@ -104,7 +104,7 @@ impl Framework {
         driver.call_back(Callback::new("disconnected", Vec::new()));
     }
 
-    /// Remembers what the next subscription must repeat of a user's call.
+    /// Records the parts of a call that the next subscription must repeat.
     pub(crate) fn note(&mut self, call: &Call) -> Result<(), String> {
         if let Some(update) = &call.update_framework {
             let info = update.framework_info.clone().unwrap_or_default();
@@ -246,7 +246,7 @@ impl Framework {
     fn update(&mut self, status: &TaskStatus) -> Callback {
         let id = status.task_id.clone().and_then(|id| id.value);
         let is_first = self.launches.remove(&id).is_some();
-        // Spark and others log only the state, and try the same again without end.
+        // Log the reason, because Spark and others log only the state, and retry forever.
         let is_refused = matches!(status.state, Some(TaskState::Error))
             || status.reason == Some(Reason::ContainerLaunchFailed)
             || (is_first && status.state == Some(TaskState::Failed));

@@ -1,4 +1,4 @@
-//! How a scheduler and the masters of a secure cluster prove who they are.
+//! Mutual authentication between a scheduler and the masters of a secure cluster.
 
 use crate::variable;
 use base64::Engine;
@@ -9,10 +9,10 @@ use tepui_http::secure::token::{PREFIX, TokenText};
 use tepui_http::secure::{Context, Setup};
 use tepui_mesos_v1::v1::Credential;
 
-/// Names a file with the cluster's authority, as it did for libmesos.
+/// The variable with the path of the cluster's CA certificate, as in libmesos.
 const CA_FILE_VARIABLE: &str = "LIBPROCESS_SSL_CA_FILE";
 
-/// What all requests to masters have.
+/// The TLS settings and headers for all requests to masters.
 pub struct Login {
     pub tls: Option<Arc<Context>>,
     pub headers: HeaderMap,
@@ -41,8 +41,8 @@ impl Login {
             ..Setup::default()
         };
         let mut headers = HeaderMap::new();
-        // libmesos never sent a password itself, so it is not sent to a server that is not proven.
-        // An insecure cluster needs none.
+        // libmesos never sent the password itself, so do not send it to an unverified server. An
+        // insecure cluster does not need one.
         if setup.pin.is_none() && setup.authorities.is_empty() {
             return Ok(Login { tls: None, headers });
         }
@@ -65,7 +65,8 @@ impl Login {
         (!self.headers.contains_key(AUTHORIZATION)).then(|| {
             format!(
                 "this cluster is secure. Give the framework a token as its secret, or set \
-                 TEPUI_TOKEN. A password is only sent if {CA_FILE_VARIABLE} names the cluster's authority"
+                 TEPUI_TOKEN. A password is only sent if {CA_FILE_VARIABLE} points to the \
+                 cluster's CA certificate"
             )
         })
     }

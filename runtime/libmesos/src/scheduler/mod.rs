@@ -51,8 +51,8 @@ impl Session {
     /// Runs until the driver stops, or a master refuses the framework.
     pub(crate) async fn run(mut self, driver: &Driver) -> Result<(), String> {
         let framework = &self.framework;
-        // The previous stream stays open until there is a new one. If the master has only been slow,
-        // its end would start the failover timeout, which is often 0.
+        // Keep the previous stream open until there is a new one. If the master was only slow,
+        // closing it would start the failover timeout, which is often 0.
         let mut _previous: Option<Events> = None;
         loop {
             let subscription = tokio::select! {
@@ -101,7 +101,8 @@ impl Session {
     }
 }
 
-/// Follows the orders while there is no subscription, until one ends the session.
+/// Handles the driver's commands while there is no subscription, until one of them stops the
+/// session.
 async fn wait(driver: &Driver, framework: &RefCell<Framework>) {
     while let Order::Send(call) = driver.order().await {
         let call = calls::read(&call);

@@ -24,7 +24,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const PAUSE_MIN: Duration = Duration::from_millis(40);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// How often a search that goes on says why.
+/// How often to log why the search is still in progress.
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// How many masters are remembered, or asked in one round, beside those that the user has named.
@@ -45,13 +45,14 @@ enum Answer {
     Refused(String),
 }
 
-/// What a driver knows of the masters.
+/// A driver's state for finding the leading master.
 pub struct Search {
     masters: Masters,
     /// The masters that redirects or ZooKeeper have named, the latest one first.
     learnt: VecDeque<String>,
     login: Login,
-    /// `None` once a master has answered: then the address is right.
+    /// How long to wait for the first response. `None` once a master has responded, which proves
+    /// the address.
     first_contact_timeout: Option<Duration>,
 }
 
@@ -79,7 +80,7 @@ impl Search {
         let start = Instant::now();
         let mut reported = None;
         loop {
-            // A slow master must get its turn in the end.
+            // Raise the timeout over time, so that a slow master eventually gets through.
             let limit = (PROBE_TIMEOUT + start.elapsed() / 4).min(ANSWER_TIMEOUT);
             let mut failures = Vec::new();
             if let Some(subscription) = self.round(&call, limit, &mut failures).await? {
@@ -203,7 +204,7 @@ impl Search {
             (429 | 503, ..) => Answer::Later(text(response).await?),
             (401 | 403, ..) => refused(self.login.advice().unwrap_or(text(response).await?)),
             (400 | 413, ..) => refused(text(response).await?),
-            _ => return Err(io::Error::other(format!("it is no master ({status})"))),
+            _ => return Err(io::Error::other(format!("it is not a master ({status})"))),
         })
     }
 }

@@ -1,6 +1,6 @@
-//! What a container consists of, by the rules of Mesos' Docker containerizer.
+//! Converts a task to a Docker container, following the rules of Mesos' Docker containerizer.
 //!
-//! [`Container::new`] is a pure function, so an agent can refuse a task before it pulls an image.
+//! [`Container::new`] is a pure function, so an agent can reject a task before it pulls the image.
 
 mod command;
 mod network;
@@ -54,13 +54,14 @@ pub struct Task<'a> {
 /// What a task may use.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Resources {
-    /// The requested CPUs. They are the container's share while the host is busy.
+    /// The requested CPUs, which set the container's CPU weight under load.
     pub cpus: f64,
-    /// How many CPUs the container may use even if others are idle. `None` for all.
+    /// The CPU limit, which applies even if other CPUs are idle. `None` for no limit.
     pub cpus_max: Option<f64>,
     /// The requested memory.
     pub memory_bytes: u64,
-    /// The container ends if it uses more memory. At least 32 MiB. `None` for no limit.
+    /// The memory limit, at least 32 MiB. The container is killed if it exceeds it. `None` for no
+    /// limit.
     pub memory_max_bytes: Option<u64>,
     /// All memory of the host.
     pub host_memory_bytes: u64,
@@ -73,13 +74,13 @@ pub struct Resources {
 /// What the agent's operator allows. Nothing, by default.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rules {
-    /// Whether tasks may be root of the host. Only then they keep all of the engine's usual
-    /// capabilities, can request `privileged` containers, and can mount any named volume.
+    /// Whether tasks may be root on the host. Only then do they keep all of Docker's default
+    /// capabilities, and may request `privileged` containers or mount any named volume.
     pub privileged: bool,
     /// Directories of the host that tasks may mount, with all that is in them. Links in these paths
     /// are followed, so none may be within a directory that tasks can write to.
     pub host_paths: Vec<PathBuf>,
-    /// The named volumes that tasks may mount. A `*` at the end stands for any rest of a name.
+    /// The named volumes that tasks may mount. A trailing `*` matches any suffix.
     pub volumes: Vec<String>,
 }
 
@@ -89,11 +90,11 @@ pub struct Container {
     pub(crate) name: String,
     pub(crate) image: String,
     pub(crate) force_pull: bool,
-    /// Whether a parameter says if the container has an init.
+    /// Whether the task sets the `init` parameter explicitly.
     pub(crate) is_init_chosen: bool,
     pub(crate) body: ContainerCreateBody,
-    /// What is mounted from the host, by its place among the body's mounts. These get their paths
-    /// when the container starts.
+    /// The host mounts, by index in the request's mount list. Their paths are filled in when the
+    /// container starts.
     pub(crate) sources: BTreeMap<usize, Source>,
 }
 
@@ -185,16 +186,16 @@ impl Container {
     }
 }
 
-/// Takes from the container's root what would give it power outside of the container.
+/// Drops the privileges that would let the container's root affect anything outside it.
 fn confine(host: &mut HostConfig) {
     let dropped = host.cap_drop.get_or_insert_default();
-    // Device files, the traffic of others, and programs with capabilities of their own.
+    // These allow creating device files, sniffing other traffic, and setting file capabilities.
     dropped.extend(["MKNOD", "NET_RAW", "SETFCAP"].map(String::from));
     if host.network_mode.as_deref() == Some("host") {
-        // Others trust what listens on the host's low ports.
+        // Clients trust whatever listens on the host's privileged ports.
         dropped.push(String::from("NET_BIND_SERVICE"));
     }
-    // Parameters can request no other option.
+    // Parameters cannot set any other security option, so nothing is overwritten.
     host.security_opt = Some(vec![String::from("no-new-privileges")]);
 }
 
@@ -220,7 +221,7 @@ fn labels(task: &Task<'_>) -> HashMap<String, String> {
     labels.map(owned).into_iter().collect()
 }
 
-/// Without the environment, which may contain passwords.
+/// Omits the environment, which may contain passwords.
 impl fmt::Debug for Container {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Container")

@@ -6,7 +6,7 @@ use bollard::models::ResourcesUlimits;
 use tepui_docker_args::{NETWORK_PARAMETERS, ONE_NETWORK, Parameter};
 use tepui_mesos::v1;
 
-/// Applies all parameters in their order, so that the last one counts, as for `docker run`.
+/// Applies the parameters in order, so that the last one wins, as in `docker run`.
 pub(super) fn apply(parameters: &[v1::Parameter], draft: &mut Draft) -> Result<(), String> {
     let mut has_network = false;
     for parameter in parameters {

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 const SHARES_PER_CPU: f64 = 1_024.0;
 const SHARES_MIN: f64 = 2.0;
 
-/// The period within which a quota of CPU time is used up, and the smallest quota.
+/// The CFS period, and the smallest CPU quota.
 const PERIOD_MICROS: i64 = 100_000;
 const QUOTA_MICROS_MIN: f64 = 1_000.0;
 
@@ -36,18 +36,18 @@ pub(super) fn apply(resources: &Resources, host: &mut HostConfig) {
     host.log_config = Some(log_config("local"));
 }
 
-/// Containers that may use more memory than they requested are the first to end when the host runs
-/// out of it, and those with small requests before others.
+/// When the host runs out of memory, containers that may exceed their request are killed first,
+/// starting with those that requested the least.
 fn oom_score_adj(resources: &Resources) -> i64 {
     let host = u128::from(resources.host_memory_bytes.max(1));
     let thousandths = u128::from(resources.memory_bytes) * 1_000 / host;
     1_000 - i64::try_from(thousandths.min(1_000)).unwrap_or(1_000)
 }
 
-/// How the engine stores output. A restarted agent reads what it missed from there; everything else
-/// is in the sandbox already, so little is kept. By default the engine would fill the disk.
+/// The engine's log settings. A restarted agent reads missed output from this log. Everything else
+/// is already in the sandbox, so the log is kept small; by default it would fill the disk.
 ///
-/// `local` is the default, because it stores every byte as it is.
+/// `local` is the default driver, because it stores bytes unchanged.
 pub(super) fn log_config(driver: &str) -> HostConfigLogConfig {
     let limits = [("max-size", "20m"), ("max-file", "2")];
     let limits = limits.map(|(key, value)| (key.to_owned(), value.to_owned()));

@@ -1,4 +1,4 @@
-//! Tables of descriptions, and what becomes of them.
+//! Table-driven tests of converting task descriptions to Docker requests.
 
 use super::*;
 use serde_json::{Value, json};

@@ -17,14 +17,14 @@ use tepui_mesos::v1::volume::{self, Mode};
 pub(crate) struct Directory {
     /// A directory that the operator chose. Links in its own path are followed.
     pub(crate) root: PathBuf,
-    /// The path in it. Links there could lead anywhere, and are refused.
+    /// The path below `root`. Symlinks in it could lead anywhere, and are rejected.
     pub(crate) below: PathBuf,
     /// Whether the directories of that path are created if they are missing.
     pub(crate) is_created: bool,
 }
 
 impl Directory {
-    /// Whether it is the operator's directory itself, whose path no task can change.
+    /// Whether this is the operator's directory itself, whose path no task can change.
     pub(crate) fn is_root(&self) -> bool {
         let mut parts = self.below.components();
         parts.all(|part| part == Component::CurDir)
@@ -47,7 +47,7 @@ enum Mounted {
     Named(DockerVolume),
 }
 
-/// Returns what is mounted from the host, by its place among the mounts.
+/// Adds the task's volumes to the request. Returns the host mounts, by index in the mount list.
 pub(super) fn apply(
     task: &Task<'_>,
     docker: &DockerInfo,
@@ -72,7 +72,7 @@ pub(super) fn apply(
         match mounted(volume, task, docker, rules)? {
             Mounted::Directory(directory) => {
                 sources.insert(mounts.len(), Source::Directory(directory));
-                // Engines before version 25 leave the disks writable that are mounted within it.
+                // Engines before version 25 leave the submounts of a read-only mount writable.
                 mount.bind_options = read_only.then(|| MountBindOptions {
                     non_recursive: Some(true),
                     ..MountBindOptions::default()
@@ -80,7 +80,7 @@ pub(super) fn apply(
             }
             Mounted::Secret(value) => {
                 sources.insert(mounts.len(), Source::Secret(value));
-                // Its memory does not count as the container's.
+                // Mount it read-only, because its memory is not charged to the container.
                 read_only = true;
             }
             Mounted::Named(volume) => mount = named(&volume, rules)?,
@@ -233,7 +233,7 @@ fn named(volume: &DockerVolume, rules: &Rules) -> Result<Mount, String> {
             (key, option.value.clone().unwrap_or_default())
         })
         .collect();
-    // The engine takes an empty name for its own driver.
+    // The engine treats an empty name as its built-in driver.
     let driver = volume.driver.clone().filter(|driver| !driver.is_empty());
     // The engine's own driver can mount any directory or device of the host.
     if !options.is_empty() && driver.as_deref().is_none_or(|driver| driver == "local") {

@@ -1,7 +1,8 @@
-//! Finds the end of a file in the engine's log by its content.
+//! Locates the end of a sandbox file in the engine's log by comparing contents.
 //!
-//! A container that is never silent has an old mark. Once the engine has deleted the log's entries
-//! after that mark, counting from there skips output that is not in the file yet.
+//! A container that writes continuously has an old mark. Once the engine has rotated away the
+//! entries after that mark, counting bytes from there would skip output that is not in the file
+//! yet.
 
 use std::ops::RangeInclusive;
 
@@ -12,13 +13,15 @@ const BYTES: usize = 4 << 10;
 #[derive(Debug)]
 pub(super) struct Anchor {
     end: Vec<u8>,
-    /// When the last of these lines can have been logged, in milliseconds since 1970.
+    /// The time range in which the last of these lines may have been logged, in milliseconds since
+    /// 1970.
     times: RangeInclusive<i64>,
     recent: Vec<u8>,
 }
 
 impl Anchor {
-    /// `None` if the end of `lines` does not identify a place: they are short, or repeat it.
+    /// `None` if the end of `lines` does not identify a unique position, because it is too short or
+    /// repeats.
     pub(super) fn new(lines: &[u8], times: RangeInclusive<i64>) -> Option<Anchor> {
         let end = &lines[lines.len().checked_sub(2 * BYTES)? + BYTES..];
         let is_unique = lines.windows(BYTES).filter(|part| *part == end).count() == 1;
@@ -29,8 +32,9 @@ impl Anchor {
         })
     }
 
-    /// Whether an entry of this time may be in the file, although it was logged after the file's
-    /// last write. The first entry may not: the log has then lost all that the file has.
+    /// Whether an entry with this timestamp may already be in the file, although it was logged
+    /// after the file's last write. Never true for the first entry, because the log has then lost
+    /// everything that is in the file.
     pub(super) fn may_follow(&self, time: i64) -> bool {
         !self.recent.is_empty() && self.times.contains(&time)
     }

@@ -9,8 +9,8 @@ use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::fd::OwnedFd;
 
-/// How long the engine may take to log what it has sent already, in milliseconds. It needs longer
-/// to start again.
+/// The maximum delay between the engine sending output and logging it, in milliseconds. A restart
+/// of the engine takes longer than this.
 const LOG_DELAY_MS: i64 = 100;
 
 /// How far the time of a file's last line in the log may be from its last write, in milliseconds.
@@ -21,8 +21,8 @@ const SKEW_MS: i64 = 20_000;
 #[derive(Debug)]
 pub(super) struct OutputFile {
     name: &'static str,
-    /// `None` if the task deleted or replaced it, or the disk failed. The output is then
-    /// lost, but the container goes on.
+    /// `None` if the task deleted or replaced the file, or the disk failed. The output is then
+    /// lost, but the container keeps running.
     file: Option<File>,
     pub(super) position: Position,
     /// Set while a restarted agent skips entries of the log.
@@ -30,8 +30,9 @@ pub(super) struct OutputFile {
 }
 
 impl OutputFile {
-    /// Opens or creates the file. `mark` is how much of it the engine's log does not repeat; `None`
-    /// for all. `broke_off` is when the engine ended, in milliseconds since 1970, if it did.
+    /// Opens or creates the file. `mark` is the length of the part that the engine's log will not
+    /// repeat, or `None` for the whole file. `broke_off` is when the engine stopped, if it did, in
+    /// milliseconds since 1970.
     pub(super) fn open(
         directory: &OwnedFd,
         rotated: Option<EndOfOutput>,
@@ -105,7 +106,8 @@ fn end_of(mut file: &File, length: u64) -> io::Result<(u64, Vec<u8>)> {
     Ok((size, end))
 }
 
-/// What is known of a file that the agent continues. `size` and `end` are those of [`EndOfOutput`].
+/// Determines the state of a file that the agent resumes. `size` and `end` come from
+/// [`EndOfOutput`].
 fn find(file: &File, size: u64, end: &[u8], broke_off: Option<i64>) -> io::Result<FileState> {
     let written = i64::try_from(size).map_err(io::Error::other)?;
     if let Some(time) = broke_off {
@@ -149,7 +151,7 @@ fn open(directory: &OwnedFd, name: &str) -> Result<File, Errno> {
         }
     };
     let around = fstat(directory)?;
-    // The task's user owns the sandbox.
+    // Give the file to the sandbox's owner, which is the task's user.
     let _ = fchown(
         &file,
         Some(Uid::from_raw(around.st_uid)),
@@ -166,7 +168,7 @@ mod tests {
     fn output_goes_on_exactly_although_the_log_has_lost_its_start() {
         let numbered = |number: usize| format!("{number}\n");
         let same = |_| String::from("the same\n");
-        // Equal lines can only be counted, which needs the whole log.
+        // Identical lines can only be counted, which requires the whole log.
         let numbered: &dyn Fn(usize) -> String = &numbered;
         // In the last case, the engine needs a millisecond to log each line.
         for (line, first, pace) in [(numbered, 5_000, 0), (&same, 0, 0), (numbered, 0, 1)] {

@@ -48,8 +48,8 @@ impl Files {
         Ok(opened)
     }
 
-    /// Prepares to read the engine's log. Returns the time from which it is needed. `broke_off` is
-    /// when the engine stopped to send output, unless this agent is new.
+    /// Prepares to read the engine's log, and returns the time to start from. `broke_off` is when
+    /// the engine stopped sending output, or `None` after an agent restart.
     pub(super) fn restart(&mut self, broke_off: Option<SystemTime>) -> i64 {
         let names = ["stdout", "stderr"];
         let marks = self.mark.lengths;
@@ -87,7 +87,7 @@ impl Files {
         self.correct();
     }
 
-    /// Corrects the mark by what the log turned out to lack.
+    /// Adjusts the mark for output that turned out to be missing from the log.
     fn correct(&mut self) {
         let missing = self
             .files
@@ -100,12 +100,12 @@ impl Files {
         }
     }
 
-    /// Records that the container was silent for [`SILENCE`].
+    /// Records that the container has written nothing for [`SILENCE`].
     pub(super) fn mark(&mut self) {
         let [stdout, stderr] = self.files.each_ref().map(|file| file.position.covered());
         if let (Some(stdout), Some(stderr)) = (stdout, stderr) {
             self.mark = Mark {
-                // Neither the last output nor the next one is near this moment.
+                // Choose a time that is well away from both the previous output and the next.
                 time: millis(SystemTime::now()) / 1_000
                     - i64::try_from(SILENCE.as_secs() / 2).unwrap_or(0),
                 lengths: [stdout, stderr],

@@ -26,17 +26,17 @@ use tokio::time::sleep;
 
 const ACTION: &str = "read a container's output";
 
-/// How long a container has to be silent before the agent records its position in the output.
+/// How long a container must write nothing before the agent records its position in the output.
 const SILENCE: Duration = Duration::from_secs(4);
 
 /// How many pieces of output, each at most 32 KiB, are written at once.
 const PIECES_MAX: usize = 64;
 
-/// The pauses between attempts to read on after the engine broke off.
+/// The bounds of the backoff for reconnecting after the engine closed the stream.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
-/// The status of the answer for a container whose output the engine does not store.
+/// The HTTP status for a container whose output the engine does not store.
 const NOT_IMPLEMENTED: u16 = 501;
 
 /// Takes a sandbox, the name of a file in it, and a length. Returns how much was ever written to
@@ -49,7 +49,7 @@ pub struct Sandbox {
     /// The task's sandbox on the host. Output is appended to `stdout` and `stderr` there. Nothing
     /// else may write to them while the container runs.
     pub directory: PathBuf,
-    /// A file by which a restarted agent continues the output. Tasks must not have access to it,
+    /// The file that lets a restarted agent resume the output. Tasks must not have access to it,
     /// and its directory must exist.
     pub record: PathBuf,
     /// Must be set if another process cuts old output out of the files.
@@ -62,12 +62,12 @@ pub(crate) type Pieces = Pin<Box<dyn Stream<Item = Result<LogOutput, ClientError
 /// The open files of a sandbox.
 pub(crate) struct Output {
     files: Arc<Mutex<Files>>,
-    /// The sandbox' `record`.
+    /// See [`Sandbox::record`].
     pub(crate) record: PathBuf,
 }
 
 impl Output {
-    /// Opens the files. `is_known` says that the container was followed before.
+    /// Opens the files. `is_known` is true if an agent has followed this container's output before.
     pub(crate) async fn open(sandbox: Sandbox, is_known: bool) -> Result<Output, Error> {
         let path = sandbox.directory.display().to_string();
         let record = sandbox.record.clone();
@@ -85,9 +85,9 @@ impl Output {
         })
     }
 
-    /// Writes all output of a container: first that of `attached`, then, each time that the engine
-    /// breaks off, the rest from its log. Returns when all is written and `ended` is resolved, or
-    /// when the container was removed.
+    /// Writes all output of a container: first from `attached`, then from the engine's log whenever
+    /// the stream is interrupted. Returns once everything is written and `ended` has resolved, or
+    /// the container was removed.
     pub(crate) async fn follow(
         &self,
         engine: &Engine,
@@ -99,7 +99,7 @@ impl Output {
         let mut pause = PAUSE_MIN;
         let mut next = attached.map(|pieces| (pieces, false));
         let mut broke_off = None;
-        // Each turn waits, so the number of turns is bounded by the container's life.
+        // Every iteration waits, and the loop stops when the container exits.
         loop {
             let is_complete = match next.take() {
                 Some((pieces, from_log)) => {
@@ -160,7 +160,8 @@ impl Output {
         }
     }
 
-    /// Reads on where the files end: from the engine's log, or live if it keeps none.
+    /// Resumes reading where the files end: from the engine's log, or live if the engine keeps no
+    /// log.
     async fn reopen(
         &self,
         engine: &Engine,
@@ -203,7 +204,7 @@ impl Output {
     }
 }
 
-/// Connects to the output of a container. If it has not started, none is missed.
+/// Attaches to a container's output. Attaching before it starts ensures that nothing is missed.
 pub(crate) async fn attach(engine: &Engine, name: &str) -> Result<Pieces, Error> {
     let options = AttachContainerOptions {
         stream: true,

@@ -1,17 +1,17 @@
-//! Which part of a container's output is in the sandbox already.
+//! Tracks which part of a container's output is already in the sandbox.
 //!
-//! The engine sends live output as it comes. After a restart of the agent or of the engine, the
-//! rest must be read from the engine's log, whose entries have a time, but no position. So the
-//! agent remembers moments at which the container was silent: all output before such a moment is in
-//! the file up to a known length, and all later output is in the log since then. From there on,
-//! both sides are counted in bytes.
+//! The engine streams live output. After the agent or the engine restarts, the rest must be read
+//! from the engine's log, whose entries have timestamps but no offsets. The agent therefore records
+//! marks: moments when the container was writing nothing. All output before a mark is in the file
+//! up to a known length, and all later output is in the log after that time. From there, both sides
+//! are counted in bytes.
 
 use serde::{Deserialize, Serialize};
 
 /// The engine splits longer lines in its log.
 pub(super) const LINE_BYTES_MAX: i64 = 16 << 10;
 
-/// A moment of silence.
+/// A moment at which the container was writing no output.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Mark {
     /// Seconds since 1970.
@@ -20,14 +20,14 @@ pub(super) struct Mark {
     pub(super) lengths: [i64; 2],
 }
 
-/// What is known of a file when the agent reads on.
+/// The state of a file when the agent resumes writing to it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct FileState {
-    /// Its length.
+    /// The length of the file.
     pub(super) written: i64,
-    /// How much of its end is an incomplete line, which the log will repeat.
+    /// The length of the incomplete last line, which the log will repeat.
     pub(super) tail: i64,
-    /// Entries of the log after this time are new, except for that line. In milliseconds since
+    /// Log entries after this time are new, except for the incomplete line. In milliseconds since
     /// 1970.
     pub(super) old_until: i64,
 }
@@ -35,10 +35,10 @@ pub(super) struct FileState {
 /// The progress of one file. All lengths are offsets in it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Position {
-    /// Its length.
+    /// The length of the file.
     pub(super) written: i64,
-    /// How much of it the stream being read has covered: less than `written` while the stream
-    /// repeats what is in the file.
+    /// How far the current stream has advanced. Less than `written` while the stream repeats what
+    /// is already in the file.
     seen: i64,
     /// The end of the last complete line that was seen. The log has lines only when they are
     /// complete.
@@ -62,8 +62,8 @@ impl Position {
 
     /// The part of the next output that is not in the file yet. `time` is that of the log's entry.
     pub(super) fn unwritten<'a>(&mut self, output: &'a [u8], time: Option<i64>) -> &'a [u8] {
-        // The log may lack entries: the engine deletes old ones, and when it ends, it may have sent
-        // a line that it has not logged yet.
+        // The log may lack entries: the engine deletes old ones, and may have sent a line without
+        // logging it before it stopped.
         if time.is_some_and(|time| time > self.found.old_until) {
             self.skip_known();
         }
@@ -87,7 +87,8 @@ impl Position {
         }
     }
 
-    /// The length that the log covers if the container is silent now. `None` if that is unknown.
+    /// The file length that the log accounts for, assuming that the container is writing nothing
+    /// now. `None` if unknown.
     pub(super) fn covered(&self) -> Option<i64> {
         let is_current = self.seen == self.written;
         (is_current && self.written - self.complete < LINE_BYTES_MAX).then_some(self.complete)

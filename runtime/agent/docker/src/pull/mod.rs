@@ -119,7 +119,7 @@ impl Engine {
         let mut steps = client.create_image(Some(options), None, login);
         let limit = self.timeouts().pull;
         let mut ids = progress::LayerIds::default();
-        // The engine ends the answer when the pull is over.
+        // The engine closes the response when the pull is complete.
         loop {
             let step = timeout(limit, steps.next()).await;
             let step = step.map_err(|_| Error::Timeout {
@@ -130,7 +130,7 @@ impl Engine {
             let step = step.map_err(|error| Error::new(ACTION, &error))?;
             report.send_modify(|progress| ids.update(progress, &step));
         }
-        // An engine that stops also ends the answer.
+        // An engine that shuts down also closes the response, so check for the image.
         match self.has_image(image).await? {
             true => Ok(()),
             false => Err(Error::unavailable(ACTION, "Docker Engine broke off")),

@@ -3,7 +3,7 @@
 use bollard::models::CreateImageInfo;
 use tepui_images::{LayerProgress, Progress, Step};
 
-/// The most layers that are counted. Docker itself allows 127.
+/// The maximum number of layers that are counted. Docker itself allows 127.
 const LAYERS_MAX: usize = 1_000;
 
 /// The engine's ids of the layers in a [`Progress`], in the same order.
@@ -11,7 +11,7 @@ const LAYERS_MAX: usize = 1_000;
 pub(super) struct LayerIds(Vec<String>);
 
 impl LayerIds {
-    /// Takes in a message of the engine.
+    /// Applies one progress message from the engine.
     pub(super) fn update(&mut self, progress: &mut Progress, message: &CreateImageInfo) {
         let (Some(id), Some(status)) = (&message.id, &message.status) else {
             return;

@@ -285,7 +285,7 @@ async fn a_failed_start_leaves_nothing() {
     let mut removed = case.host.client().events(Some(options));
     let container = case.container("c", "sleep 1000", json!({}), json!({}));
     let mut starting = Box::pin(case.engine.start(container, case.sandbox("c")));
-    // The caller gives up at once. The start goes on, and the container is removed.
+    // The caller gives up immediately. The start continues, and the container is then removed.
     assert!(futures_util::poll!(&mut starting).is_pending());
     drop(starting);
     removed.next().await.unwrap().unwrap();

@@ -228,7 +228,8 @@ async fn an_upgraded_engine_that_rejects_the_version_is_asked_again() {
     static IS_UPGRADED: AtomicBool = AtomicBool::new(false);
     let fake = Fake::start(|line| {
         let asks_for_version = line.starts_with("GET /version ");
-        // Checks of health have a limit. The upgrade comes just before the first other request.
+        // Health checks list containers with a limit. The engine is upgraded just before the first
+        // other request.
         if line.contains("/containers/json") && !line.contains("limit=1") {
             IS_UPGRADED.store(true, Ordering::SeqCst);
         }

@@ -16,7 +16,7 @@ use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 /// Tests that disturb the engine run alone.
 static TURNS: RwLock<()> = RwLock::const_new(());
 
-/// The right to use the engine.
+/// A test's permit to use the engine.
 enum Turn {
     Shared {
         _guard: RwLockReadGuard<'static, ()>,

@@ -11,9 +11,9 @@ use tokio::sync::mpsc;
 /// What follows a request.
 #[derive(Clone, Copy)]
 pub enum Answer {
-    /// These bytes, and the end of the connection.
+    /// Sends these bytes, and closes the connection.
     Bytes(&'static str),
-    /// These bytes, and then nothing.
+    /// Sends these bytes, and then hangs.
     Hang(&'static str),
 }
 

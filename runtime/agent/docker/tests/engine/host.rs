@@ -1,4 +1,4 @@
-//! One engine for all tests, in namespaces of its own, so that the host's network stays as it is.
+//! One engine for all tests, in its own namespaces, so that the host's network stays as it is.
 
 use bollard::query_parameters::CreateImageOptions;
 use bollard::{API_DEFAULT_VERSION, Docker};
@@ -20,7 +20,7 @@ pub const IMAGE: &str = "test:1";
 /// Prepares the namespaces of the engine.
 const PREPARE: &str = "ip link set lo up && mount -t tmpfs tmpfs /run || exit 1";
 
-/// Makes the script wait with the engine's start while the file `hold` exists.
+/// Delays the engine's start while the file `hold` exists.
 const HOLD: &str = r#"dockerd() {
     while [ -e "$folder/hold" ] && [ ! -e "$folder/stop" ]; do sleep 0.02; done
     [ -e "$folder/stop" ] || command dockerd "$@"
@@ -98,7 +98,8 @@ impl Host {
         Docker::connect_with_unix(socket.to_str().unwrap(), 600, API_DEFAULT_VERSION).unwrap()
     }
 
-    /// Ends the engine. It stays away until [`Host::start_again`], so no check misses its absence.
+    /// Stops the engine. It stays down until [`Host::start_again`], so that no health check can
+    /// miss the outage.
     pub fn stop(&self) {
         fs::write(self.directory.join("hold"), "").unwrap();
         self.signal(Signal::TERM);

@@ -45,7 +45,7 @@ async fn abandon(case: &Case, work: [(&str, &str, Value); 3]) {
         }
     });
     starting.await.unwrap();
-    // While the container is silent, its position is recorded.
+    // While the container writes nothing, its position is recorded.
     let record = case.sandbox("a").record;
     let position = || fs::read_to_string(&record).unwrap_or_default();
     until("the first lines", || lines(case, "a") == 100).await;
@@ -55,7 +55,7 @@ async fn abandon(case: &Case, work: [(&str, &str, Value); 3]) {
         lines(case, "a") > 150 && lines(case, "c") > 1
     })
     .await;
-    // A process would not write any more either.
+    // Simulate a killed process, which would not write any more either.
     let ending = move || first.shutdown_timeout(Duration::from_secs(60));
     tokio::task::spawn_blocking(ending).await.unwrap();
 }
@@ -161,7 +161,7 @@ async fn containers_can_be_killed_while_the_engine_hangs() {
     health.wait_for(hangs).await.unwrap();
     let stopped = running.stop(Duration::from_secs(100)).await;
     let end = running.wait().await;
-    // A container that ends by itself is not reported as running forever either.
+    // A container that exits on its own is not reported as running forever either.
     fs::write(case.path("b", "end"), "").unwrap();
     let own_end = ending.wait().await;
     case.host.signal(Signal::CONT);
@@ -197,7 +197,7 @@ async fn a_start_is_repeated_only_if_the_same_engine_has_not_begun_it() {
         return;
     };
     for is_restarted in [false, true] {
-        // Leave what an agent leaves that dies between two requests.
+        // Simulate the leftovers of an agent that dies between two requests.
         let labels = json!({ "tepui.agent": "created", "tepui.container": "created-a",
                              "tepui.framework": "f", "tepui.task": "a" });
         let body = json!({ "Image": crate::host::IMAGE, "Cmd": ["true"], "Labels": labels });

@@ -44,7 +44,7 @@ struct Extension {
     attributes: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
-/// Its `Read` implementation returns the contents of the current member.
+/// A tar reader. Its `Read` implementation returns the contents of the current member.
 pub(super) struct Archive<R> {
     source: R,
     /// Bytes of the current member that were not read yet.
@@ -84,7 +84,7 @@ impl<R: Read> Archive<R> {
                     let size = extension.size.map_or_else(own_size, Ok)?;
                     let member = member(&header, extension)?;
                     // Like Docker, ignore the size of links and directories. Otherwise the same
-                    // archive could be unpacked to other files than there.
+                    // archive could unpack to different files here and in Docker.
                     let has_content = member.kind.is_file() || member.kind.is_contiguous();
                     self.set_size(if has_content { size } else { 0 })?;
                     return Ok(Some(member));

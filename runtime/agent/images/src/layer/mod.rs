@@ -63,8 +63,8 @@ pub(crate) fn unpack(
     fenced(target, guard, |guard| write(blob, diff_id, target, guard))
 }
 
-/// Creates `target`, and runs `work` on a new thread that can write only there. A thread never
-/// loses its fence, so it cannot be one of a pool.
+/// Creates `target`, and runs `work` on a new thread that can write only there. Landlock
+/// restrictions are permanent, so the thread cannot come from a pool.
 fn fenced<T: Send>(
     target: &Path,
     guard: &Guard<'_>,
@@ -79,7 +79,7 @@ fn fenced<T: Send>(
     let ((ask, asked), (answer, answered)) = (sync_channel(1), sync_channel(1));
     let run = move || {
         fence::write_only_in(directory).map_err(Error::storage("set up Landlock"))?;
-        // Making room deletes other layers, so the calling thread does it.
+        // Freeing space deletes other layers, so the unrestricted calling thread does it.
         let make_room = &|bytes| {
             ask.send(bytes).map_err(Error::storage("make room"))?;
             answered.recv().map_err(Error::storage("make room"))?

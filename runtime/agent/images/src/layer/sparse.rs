@@ -74,7 +74,7 @@ fn push(map: &mut Vec<u64>, text: &[u8]) -> io::Result<()> {
 fn read_map(content: &mut impl Read) -> io::Result<Vec<u64>> {
     let mut map = Vec::new();
     let mut line = Vec::new();
-    // Each turn adds a number, and their count is limited.
+    // Each iteration adds a number, and their count is limited.
     while line.len() < BLOCK {
         let mut block = [0; BLOCK];
         content.read_exact(&mut block).map_err(|_| invalid())?;

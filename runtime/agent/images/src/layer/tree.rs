@@ -25,10 +25,10 @@ const IMPLIED_MAX: usize = 1000;
 /// The mode of directories without an entry in the archive.
 const DIRECTORY_MODE: u32 = 0o755;
 
-/// The parts of a member's name. Empty for the layer's own root.
+/// The components of a member's name. Empty for the layer's root.
 ///
-/// An absolute name starts at the layer's root too: buildpacks, ko and Nix write such names. As in
-/// Docker, `..` removes the part before it, also if that is a link.
+/// An absolute name also starts at the layer's root: buildpacks, ko and Nix write such names. As in
+/// Docker, `..` removes the preceding component, even if that is a symlink.
 pub(super) fn parts(name: &[u8]) -> io::Result<Vec<&[u8]>> {
     if name.len() > PATH_LENGTH_MAX {
         return Err(refused("its name is too long"));
@@ -43,7 +43,7 @@ pub(super) fn parts(name: &[u8]) -> io::Result<Vec<&[u8]>> {
         }
     }
     if parts.len() > DEPTH_MAX {
-        return Err(refused("it lies in too many directories"));
+        return Err(refused("it is nested in too many directories"));
     }
     Ok(parts)
 }
@@ -180,7 +180,7 @@ impl Tree {
                     // Through links, an archive could nest directories deeper than its names are
                     // long.
                     if depth(&directory)? > self.root_depth + DEPTH_MAX {
-                        return Err(refused("it lies in too many directories"));
+                        return Err(refused("it is nested in too many directories"));
                     }
                     return Ok(directory);
                 }

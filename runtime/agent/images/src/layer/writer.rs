@@ -282,7 +282,7 @@ impl<'a> Writer<'a> {
         let directory = self.tree.existing_directory(directory).map_err(missing)?;
         if look(&directory, target)? != EntryKind::Other {
             return Err(refused(
-                "it is a hard link to something that is no file of the layer",
+                "it is a hard link to something that is not a file of the layer",
             ));
         }
         let link = || linkat(&*directory, *target, parent, name, AtFlags::empty());
@@ -379,7 +379,7 @@ impl Owner {
         };
         let mut mode = member.mode & 0o7777;
         if member.user >= IDS || member.group >= IDS {
-            // The owner is replaced, so the program must not run as its owner.
+            // The owner is replaced, so clear the setuid and setgid bits.
             mode &= 0o1777;
         }
         Owner {

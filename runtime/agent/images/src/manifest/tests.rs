@@ -35,11 +35,11 @@ fn unusable_manifests_are_rejected() {
         ("{}", "neither"),
         (r#"{"schemaVersion":1,"fsLayers":[]}"#, "schema 1"),
         (&both, "neither"),
-        (&short, "no digest"),
+        (&short, "not a digest"),
         (&negative, "invalid value"),
         (
             &image("application/vnd.cncf.helm.config.v1+json", 1),
-            "no container image",
+            "not a container image",
         ),
         (&image(CONFIG_TYPE, 0), "no layers"),
         (&image(CONFIG_TYPE, 500), "500 layers"),

@@ -1,4 +1,4 @@
-//! Downloads a blob. Interrupted downloads are resumed, also after a restart of the agent.
+//! Downloads a blob. Interrupted downloads are resumed, even after an agent restart.
 
 use super::layers::{LayerLock, Reporter};
 use super::resolve::Layer;
@@ -72,7 +72,7 @@ impl Partial {
         })
     }
 
-    /// Writes on a blocking thread, which finishes also if the pull is cancelled.
+    /// Writes on a blocking thread, which finishes even if the pull is cancelled.
     async fn append(mut self, parts: Vec<Bytes>) -> Result<Partial, Error> {
         let written = spawn_blocking(move || {
             let bytes: usize = parts.iter().map(Bytes::len).sum();

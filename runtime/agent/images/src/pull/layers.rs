@@ -180,7 +180,7 @@ async fn unpack_one(
             make_room: &|bytes| store.make_room(bytes).map(drop),
         };
         let unpacked = unpack(blob, &diff_id, &staging.path().join("fs"), &guard);
-        // Keep the blob for the next attempt only if the failure was not its own.
+        // Keep the blob for the next attempt, unless the blob itself was invalid.
         if !matches!(unpacked, Err(Error::Storage { .. })) && !cancelled.load(Ordering::Relaxed) {
             let _ = fs::remove_file(store.download_path(&diff_id, &name));
         }

@@ -45,7 +45,7 @@ impl Progress {
     }
 }
 
-/// Such as `3 of 5 layers, 120 of 300 MB`.
+/// Formats the progress like `3 of 5 layers, 120 of 300 MB`.
 impl fmt::Display for Progress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.layers.is_empty() {

@@ -17,7 +17,7 @@ const DOCUMENTS_MAX: usize = 4;
 pub(super) struct Layer {
     /// The digest of the compressed blob.
     pub(super) blob: Digest,
-    /// Its size in bytes.
+    /// The size of the blob in bytes.
     pub(super) size: u64,
     /// The digest of the archive in it.
     pub(super) diff_id: Digest,

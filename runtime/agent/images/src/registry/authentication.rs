@@ -1,5 +1,5 @@
-//! Authentication. A registry answers 401 with a challenge: either `Bearer` with the URL of a
-//! server that issues tokens, or `Basic`.
+//! Registry authentication. A registry returns 401 with a challenge: either `Bearer` with the URL
+//! of a token server, or `Basic`.
 
 use super::failure::Failure;
 use super::{Client, REDIRECTS_MAX};
@@ -165,7 +165,7 @@ impl Token<'_> {
             }
             url = next;
         }
-        Err(Failure::permanent(self.realm, "it redirects in a circle"))
+        Err(Failure::permanent(self.realm, "it redirects in a loop"))
     }
 
     /// The repository, and those that the challenge names: a registry may have other names for it.

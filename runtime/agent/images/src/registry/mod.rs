@@ -22,7 +22,7 @@ use tepui_http::{Http, Request, Response, Url};
 use tokio::sync::Mutex;
 use tokio::time::sleep;
 
-/// Registries answer 404 if the manifest's type is not in this list.
+/// Registries return 404 if the manifest's type is not in this list.
 const MANIFEST_TYPES: &str = "application/vnd.oci.image.index.v1+json, \
     application/vnd.oci.image.manifest.v1+json, \
     application/vnd.docker.distribution.manifest.list.v2+json, \
@@ -33,7 +33,7 @@ const ERROR_MAX: usize = 16 * 1024;
 const REDIRECTS_MAX: usize = 10;
 /// How many tokens a pull keeps.
 const ACCESSES_MAX: usize = 16;
-/// For requests with small responses.
+/// The number of attempts for requests with small responses.
 const ATTEMPTS: u32 = 4;
 
 /// Sends the requests of one pull.
@@ -43,20 +43,20 @@ pub(crate) struct Client {
     trust: Trust,
     image: String,
     repository: String,
-    /// For the registry itself.
+    /// The login for the registry itself.
     login: Option<Login>,
-    /// For other registries that it redirects to.
+    /// The credentials for other registries that this one redirects to.
     credentials: Credentials,
     has_used_other_login: AtomicBool,
     /// Locked while a new token is requested, so that parallel downloads share it.
     accesses: Mutex<BTreeMap<Place, Access>>,
 }
 
-/// What a token is valid for: a scheme, a host with its port, and a repository unless the server is
-/// mere storage.
+/// The scope of a token: a scheme, a host and port, and a repository unless the server is only a
+/// blob store.
 type Place = (bool, String, Option<String>);
 
-/// The answer to a server's challenge.
+/// The credentials that satisfy a server's challenge.
 #[derive(Clone)]
 struct Access {
     /// The value of the `Authorization` header.
@@ -94,7 +94,7 @@ impl Client {
         Ok(client)
     }
 
-    /// Whether a registry that this one has redirected to needed a login of its own.
+    /// Whether a registry that this one has redirected to needed its own login.
     pub(crate) fn has_used_other_login(&self) -> bool {
         self.has_used_other_login.load(Ordering::Relaxed)
     }
@@ -187,7 +187,10 @@ impl Client {
         headers: &HeaderMap,
     ) -> Result<Response, Failure> {
         let path = format!("/v2/{}/{path}", self.repository);
-        let mut url = self.base.with_target(&path).map_err(Error::Invalid)?;
+        let mut url = self
+            .base
+            .with_target(&path)
+            .map_err(|error| Error::Invalid(error.to_string()))?;
         for _ in 0..=REDIRECTS_MAX {
             let response = self.send(&method, &url, headers).await?;
             let Some(next) = response.redirect()? else {
@@ -196,11 +199,11 @@ impl Client {
             self.check_scheme(&url, &next)?;
             url = next;
         }
-        Err(Failure::permanent(&self.base, "it redirects in a circle"))
+        Err(Failure::permanent(&self.base, "it redirects in a loop"))
     }
 
     /// Sends a request, and authenticates if the server requires it. A server receives only the
-    /// answer to its own challenge.
+    /// response to its own challenge.
     async fn send(
         &self,
         method: &Method,
@@ -263,7 +266,10 @@ impl Client {
     async fn speaks_plain_http(&self, url: &Url) -> Result<bool, Error> {
         // A name without a port stands for 443 and 80. The second may be closed, or another site.
         if url.port != self.base.port {
-            let secure = self.base.with_target("/v2/").map_err(Error::Invalid)?;
+            let secure = self
+                .base
+                .with_target("/v2/")
+                .map_err(|error| Error::Invalid(error.to_string()))?;
             let response = self
                 .http
                 .send(&secure, Request::get(HeaderMap::new()))
@@ -304,8 +310,8 @@ impl Client {
         let login = self.login_for(url).await?;
         if login.is_some() && !url.same_origin(&self.base) {
             self.has_used_other_login.store(true, Ordering::Relaxed);
-            // The first registry's settings may accept a server that only poses as this one. Its
-            // challenge would say where the login goes.
+            // The first registry's TLS settings could accept an impostor of this server, whose
+            // challenge would then decide where the credentials are sent.
             let own = self.http_of(url)?;
             if !Arc::ptr_eq(&own, &http) {
                 let response = own.send(url, Request::get(HeaderMap::new())).await?;
@@ -347,7 +353,7 @@ impl Client {
         if url.same_origin(&self.base) {
             return Ok(self.login.clone());
         }
-        // A registry's login often opens the other pages of its host too.
+        // A registry's login is often valid for other paths on its host too.
         let Some(repository) = repository_in(url) else {
             return Ok(None);
         };

@@ -14,7 +14,7 @@ const ADVICE_IF_DAMAGED: &str =
 /// The operator's settings for TLS.
 #[derive(Clone)]
 pub(crate) struct Trust {
-    /// For registries without settings of their own.
+    /// The client for registries without their own settings.
     usual: Arc<Http>,
     insecure: Vec<String>,
     certificates: Option<PathBuf>,
@@ -41,8 +41,8 @@ impl Trust {
         };
         let timeouts = *self.usual.timeouts();
         match prepare(own) {
-            // Other programs fill Docker's directory, some with dead links. The registry may not
-            // need its files.
+            // Other programs also write to Docker's directory, sometimes leaving broken symlinks.
+            // The registry may not need these files.
             Err(error) if directory.is_some() => {
                 tracing::warn!("the certificates for {host} are not used: {error}");
                 client(prepare(None), timeouts, ADVICE_IF_DAMAGED)

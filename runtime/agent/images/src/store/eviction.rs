@@ -130,7 +130,7 @@ impl Store {
         let deleted = self.delete(&mut index, &choice);
         drop(index);
         let directories = deleted.map_err(Error::storage("evict images"))?;
-        // Deleting large directories takes seconds. The index is not locked meanwhile.
+        // Deleting large directories takes seconds. The index is not locked in the meantime.
         directories
             .iter()
             .for_each(|directory| staging::remove(directory));

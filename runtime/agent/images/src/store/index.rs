@@ -28,7 +28,7 @@ pub(super) struct ReferenceRecord {
 pub(super) struct LayerRecord {
     pub(super) bytes: u64,
     pub(super) opaque: bool,
-    /// See [`Unpacked::implied_directories`](crate::layer::Unpacked::implied_folders).
+    /// See [`Unpacked::implied_directories`](crate::layer::Unpacked::implied_directories).
     #[serde(rename = "implied_folders")]
     pub(super) implied_directories: Vec<String>,
 }
@@ -42,7 +42,7 @@ pub(super) struct LeaseRecord {
 
 #[derive(Debug, Default)]
 pub(super) struct Index {
-    /// With the time of their last use.
+    /// The images, each with the time of its last use.
     pub(super) images: BTreeMap<Digest, (ImageRecord, SystemTime)>,
     pub(super) references: BTreeMap<String, ReferenceRecord>,
     pub(super) layers: BTreeMap<Digest, LayerRecord>,

@@ -15,7 +15,7 @@ pub struct StoredImage {
     pub bytes: u64,
     /// The number of its layers.
     pub layers: usize,
-    /// When it was last requested, or when its last container ended.
+    /// When the image was last requested, or when its last container exited.
     pub last_used: SystemTime,
     /// Containers with a lease.
     pub containers: Vec<String>,

@@ -97,7 +97,7 @@ impl Store {
         free_min: u64,
     ) -> Result<Arc<Store>, Error> {
         if !rustix::process::geteuid().is_root() {
-            let reason = "files of other users can only be made by root: run the agent as root";
+            let reason = "only root can create files of other users: run the agent as root";
             return Err(Error::storage("unpack images")(reason));
         }
         let action = format!("open {}", directory.display());
@@ -232,7 +232,7 @@ impl Store {
         Some(Image::new(record.digest, paths, record.config, hold))
     }
 
-    /// Protects layers from eviction, also those that are added later.
+    /// Protects layers from eviction, including those that are added later.
     pub(crate) fn hold(self: &Arc<Store>, layers: &[Digest]) -> Hold {
         self.index.lock().hold(layers);
         Hold {

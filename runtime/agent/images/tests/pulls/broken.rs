@@ -25,8 +25,8 @@ fn files() -> (Files, String) {
     (files, layer)
 }
 
-/// Pulls from a registry that answers by `change` where it returns something. Only the time limit
-/// that leads to the `expected` failure is short: a busy machine would exceed the other one.
+/// Pulls from a registry whose responses `change` can override. Only the timeout that causes the
+/// `expected` failure is short, because a busy machine could exceed the other one.
 async fn pull_changed(
     files: Files,
     expected: &str,
@@ -151,7 +151,7 @@ async fn false_manifests_are_refused() {
         (|_| Reply::status(500), "status 500"),
         (|reply| reply.cut(5, End::Stall), STALLED),
         (|reply| reply.then(End::Silent), NO_ANSWER),
-        (|_| redirect("/v2/a/manifests/1"), "in a circle"),
+        (|_| redirect("/v2/a/manifests/1"), "in a loop"),
         (|_| redirect("http://example.com/"), "not encrypted"),
         (|_| redirect(""), "no http address"),
         (
@@ -242,7 +242,7 @@ async fn an_index_leads_to_this_platform() {
     let image = pull(&images, &name).await.unwrap();
     assert_eq!(image.digest, index);
     assert_eq!(fs::read(image.layers[0].join("a")).unwrap(), b"own");
-    // Asking again costs one request without a body, besides the look for the protocol.
+    // A refresh costs one request without a body, in addition to the protocol probe.
     let before = server.requests().len();
     refresh(&images, &name).await.unwrap();
     let requests = server.requests().split_off(before);

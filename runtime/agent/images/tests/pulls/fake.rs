@@ -8,7 +8,7 @@ use tepui_images::Digest;
 /// Images that a registry would serve. The repository is ignored.
 #[derive(Clone, Debug, Default)]
 pub struct Files {
-    /// By tag or digest.
+    /// The manifests, by tag or digest.
     manifests: BTreeMap<String, Vec<u8>>,
     pub blobs: BTreeMap<String, Vec<u8>>,
 }

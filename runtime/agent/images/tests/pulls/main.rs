@@ -33,7 +33,7 @@ fn open(options: Options) -> Option<Images> {
         tepui_check::skip("images need root");
         return None;
     }
-    // A process that another test is starting has a copy of a previous store's lock for a moment.
+    // A process that another test is spawning briefly holds a copy of the previous store's lock.
     if let Ok(lock) = File::open(options.directory.join("lock")) {
         let start = Instant::now();
         while lock.try_lock().is_err() {

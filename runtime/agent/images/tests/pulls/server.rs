@@ -10,7 +10,7 @@ use std::thread;
 #[derive(Clone, Debug, Default)]
 pub struct Request {
     pub method: String,
-    /// With the query.
+    /// The request's path, including the query.
     pub path: String,
     headers: BTreeMap<String, String>,
     pub body: String,
@@ -34,7 +34,7 @@ impl Request {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
     Close,
-    /// The connection stays open, and silent.
+    /// The connection stays open, but sends nothing.
     Stall,
     /// More bytes, until the client closes the connection.
     Endless,

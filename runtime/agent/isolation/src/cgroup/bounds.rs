@@ -1,4 +1,4 @@
-//! What limits all containers together.
+//! The cgroup limits that apply to all containers together.
 
 use super::files::number;
 use super::hierarchy::{Hierarchy, Version, hierarchies};
@@ -6,8 +6,8 @@ use rustix::fs::{Access, access};
 use std::fs;
 use std::path::Path;
 
-/// What limits all containers together: the agent may run in a container itself, or in the group of
-/// a user who may not use the whole host.
+/// The limits on all containers together. They exist if the agent itself runs in a container, or in
+/// a user's restricted cgroup.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Bounds {
     /// The most memory, if there is a limit.
@@ -17,9 +17,9 @@ pub struct Bounds {
 }
 
 impl Bounds {
-    /// Reads the limits of all groups around those of containers.
+    /// Reads the limits of all ancestors of the containers' cgroups.
     ///
-    /// The limits of the agent's own group only count if containers cannot be outside of it.
+    /// The limits of the agent's own cgroup count only if containers must be created inside it.
     #[must_use]
     pub fn find() -> Bounds {
         let read = |path| fs::read_to_string(path).unwrap_or_default();
@@ -34,7 +34,8 @@ impl Bounds {
             let visible = own
                 .ancestors()
                 .filter(|directory| directory.starts_with(&hierarchy.mount_point));
-            // The innermost group comes first, and the containers are in the outermost possible.
+            // The list starts with the innermost cgroup. Containers are created in the outermost
+            // writable one.
             let mut around: Vec<&Path> = visible.collect();
             let may_create = |directory: &&Path| {
                 let wanted = Access::WRITE_OK | Access::EXEC_OK;
@@ -50,7 +51,7 @@ impl Bounds {
         bounds
     }
 
-    /// Applies the limits of one group.
+    /// Applies the limits of one cgroup.
     fn tighten(&mut self, directory: &Path, version: Version) {
         let (memory, cpus) = match version {
             Version::One => {
@@ -78,7 +79,7 @@ impl Bounds {
     }
 }
 
-/// Version 1 shows a number like this if there is no limit.
+/// Cgroup v1 shows a number like this if there is no limit.
 const UNLIMITED: u64 = 1 << 60;
 
 #[cfg(test)]
@@ -113,7 +114,7 @@ mod tests {
             ("cpu.max", "150000 100000\n"),
         ];
         let root = write(&directory.path().join("2"), &limits);
-        // Containers are outside of the agent's own group, so its limits do not matter.
+        // Containers are outside of the agent's own cgroup, so its limits do not matter.
         write(
             &root.join("agent"),
             &[("memory.max", "1024\n"), ("cpu.max", "1 100000")],

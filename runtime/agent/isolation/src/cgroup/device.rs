@@ -79,7 +79,7 @@ impl Device {
         })
     }
 
-    /// These devices, and those that every container may use.
+    /// Returns these devices plus those that every container may use.
     pub(super) fn with_usual(devices: &[Device]) -> Vec<Device> {
         let usual = ALWAYS.iter().filter_map(|device| device.parse().ok());
         usual.chain(devices.iter().cloned()).collect()

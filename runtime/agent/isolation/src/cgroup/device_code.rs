@@ -1,4 +1,4 @@
-//! The program that decides whether a process may use a device, in the kernel's own machine code.
+//! Generates the BPF program that decides whether a process may use a device.
 
 use super::device::{Device, DeviceKind};
 use super::device_program::NAME;
@@ -85,7 +85,7 @@ fn instructions(devices: &[Device]) -> Vec<Instruction> {
     code
 }
 
-/// Returns 1 if this device allows the access. Otherwise goes on behind these instructions.
+/// Instructions that return 1 if this device rule allows the access, and otherwise fall through.
 fn allow(device: &Device) -> Vec<Instruction> {
     let kind = match device.kind {
         DeviceKind::Block => 1,

@@ -1,9 +1,9 @@
-//! Restricts devices in version 2: by a program that the kernel runs whenever a process of the
-//! group opens or creates a device file.
+//! Restricts devices on cgroup v2, with a BPF program that the kernel runs whenever a process in
+//! the cgroup opens or creates a device file.
 //!
-//! The program stays attached when the agent ends. A file in the kernel's `bpf` file system keeps
-//! it so, until [`detach`] removes the file. So this file system must not be private to the agent:
-//! systemd mounts it for the whole host.
+//! The program stays attached after the agent exits, because it is pinned in the `bpf` file system
+//! until [`detach`] removes the pin. That file system must therefore not be private to the agent;
+//! systemd mounts it host-wide.
 
 use super::device::Device;
 use super::device_code::object_file;
@@ -69,11 +69,11 @@ impl DevicePrograms {
         load(&Device::with_usual(&[])).map(drop)
     }
 
-    /// Lets the processes of a group use only these devices and the usual ones. Returns the file
+    /// Lets the processes of a cgroup use only these devices and the usual ones. Returns the file
     /// that keeps the program attached.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// If a system call fails.
     pub(crate) fn attach(&self, group: &Path, devices: &[Device]) -> Result<PathBuf, String> {
         let failed = |error: &dyn std::error::Error| {
             format!(
@@ -99,7 +99,7 @@ impl DevicePrograms {
         let link = program
             .attach(&opened, CgroupAttachMode::Single)
             .map_err(|error| failed(&error))?;
-        // A file of an earlier group with the same path keeps nothing attached any more.
+        // Remove any stale pin left by an earlier cgroup with the same path.
         let pinned = detach(&path).and_then(|()| {
             let descriptor = link_to(id).map_err(|error| failed(&error))?;
             // The library pins the links of other kinds of programs, but not of this one. The
@@ -112,12 +112,12 @@ impl DevicePrograms {
         pinned.map(|()| path)
     }
 
-    /// The file that keeps a program attached to the group, if there is one.
+    /// The file that keeps a program attached to the cgroup, if there is one.
     pub fn attached_to(&self, group: &Path) -> Option<PathBuf> {
         Some(self.file_of(group)).filter(|path| path.exists())
     }
 
-    /// Removes the files of groups that do not exist any more.
+    /// Removes the files of cgroups that do not exist any more.
     pub fn sweep(&self) {
         for entry in fs::read_dir(&self.directory)
             .into_iter()
@@ -126,13 +126,13 @@ impl DevicePrograms {
         {
             let name = entry.file_name().to_string_lossy().into_owned();
             if !Path::new(&unescape(&name)).exists() {
-                // It only costs a little memory of the kernel.
+                // A pin that cannot be removed only wastes a little kernel memory.
                 let _ = detach(&entry.path());
             }
         }
     }
 
-    /// Removes the directory, and the files of all groups that do not exist any more.
+    /// Removes the directory, and the files of all cgroups that do not exist any more.
     ///
     /// # Errors
     /// When a program is still attached.
@@ -147,10 +147,10 @@ impl DevicePrograms {
     }
 }
 
-/// Removes the file that keeps a program attached. A missing file is no error.
+/// Removes the pin that keeps a program attached, if it exists.
 ///
 /// # Errors
-/// When the kernel refuses.
+/// If the file cannot be removed.
 pub(crate) fn detach(path: &Path) -> Result<(), String> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -184,7 +184,7 @@ fn program_in(object: &mut Ebpf) -> Result<&mut CgroupDevice, String> {
     program.ok_or_else(|| String::from("the program that restricts devices is invalid"))
 }
 
-/// This process's descriptor for the program that is attached to the group with this inode number.
+/// This process's descriptor for the program that is attached to the cgroup with this inode number.
 fn link_to(group: u64) -> io::Result<OwnedFd> {
     let line = format!("cgroup_id:\t{group}");
     for entry in fs::read_dir("/proc/self/fd")?.flatten() {

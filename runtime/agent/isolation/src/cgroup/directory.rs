@@ -1,4 +1,4 @@
-//! One directory of a group: its part in one hierarchy.
+//! A container's cgroup directory in one hierarchy.
 
 use super::files::text;
 use super::hierarchy::{Controller, Version};
@@ -11,26 +11,26 @@ use std::path::{Path, PathBuf};
 /// The directory between a container and those nested in it, as in Mesos.
 const NESTED: &str = "mesos";
 
-/// The directory with the processes of a container in version 2. The kernel refuses processes in a
-/// group whose inner groups have limits.
+/// The leaf cgroup that holds a container's processes on cgroup v2. The kernel does not allow
+/// processes in a cgroup whose children have limits.
 const LEAF: &str = "leaf";
 
-/// The most groups that one container may have. A container with access to cgroups can create some
-/// of its own.
+/// The maximum number of cgroups that one container may have. A container with access to cgroups
+/// can create some of its own.
 const INNER_MAX: usize = 100_000;
 
-/// The permissions for other users than the agent's: a container can read its own directories, and
-/// pass through those above them without listing other containers.
+/// The permissions for other users: a container can read its own directories, and traverse their
+/// parents without listing other containers.
 const READABLE: u32 = 0o755;
 const PASSABLE: u32 = 0o011;
 
-/// The part of a group that is in one hierarchy.
+/// The part of a cgroup that is in one hierarchy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename = "Folder")]
 pub struct Directory {
     pub path: PathBuf,
     pub version: Version,
-    /// What the directory limits. May be empty in version 2: the directory then only tracks
+    /// What the directory limits. May be empty in cgroup v2: the directory then only tracks
     /// processes.
     pub controllers: Vec<Controller>,
 }
@@ -40,7 +40,7 @@ impl Directory {
         self.controllers.contains(&controller)
     }
 
-    /// The file into which a process writes `0` to enter the group.
+    /// The file into which a process writes `0` to enter the cgroup.
     pub fn entry(&self) -> PathBuf {
         match self.version {
             // `tasks` moves only the writing thread. To write to `cgroup.procs`, the kernel must
@@ -72,14 +72,14 @@ impl Directory {
     /// be wrong.
     ///
     /// # Errors
-    /// When the kernel refuses, or when a group with processes has the same path.
+    /// When a system call fails, or when a cgroup with processes has the same path.
     pub(crate) fn create(&self) -> Result<(), String> {
         let failed = |error| format!("cannot create {}: {error}", self.path.display());
         if let Err(error) = fs::create_dir(&self.path) {
             if error.kind() == io::ErrorKind::AlreadyExists {
                 self.remove()?;
             } else {
-                // The directory for nested groups is created with the first of them. systemd can
+                // The directory for nested cgroups is created with the first of them. systemd can
                 // remove the directory for containers while it is empty.
                 let parent = self.path.parent();
                 parent.map_or(Err(error), make).map_err(failed)?;
@@ -118,13 +118,13 @@ impl Directory {
         pids
     }
 
-    /// Removes the directory and all below it. A missing directory is no error.
+    /// Removes the directory and everything below it, if it exists.
     ///
     /// # Errors
-    /// When a process is still in it.
+    /// If it still contains a process.
     pub(crate) fn remove(&self) -> Result<(), String> {
         if self.version == Version::Two {
-            // Most groups have no other directory, and need not be listed. If this fails, the
+            // Most cgroups have no other directory, and need not be listed. If this fails, the
             // removal below reports it.
             let _ = fs::remove_dir(self.path.join(LEAF));
         }
@@ -157,7 +157,7 @@ pub fn make(path: &Path) -> io::Result<()> {
 
 /// Sets the permissions of a directory that this process has just created.
 fn make_readable(path: &Path) {
-    // Its limits hold even if they cannot be read.
+    // Ignore errors: the limits apply even if the container cannot read them.
     let _ = fs::set_permissions(path, fs::Permissions::from_mode(READABLE));
 }
 
@@ -170,7 +170,7 @@ fn permit(path: &Path, added: u32) {
     }
 }
 
-/// The names of the groups in a directory.
+/// The names of the cgroups in a directory.
 pub fn names(path: &Path) -> Vec<String> {
     let entries = fs::read_dir(path).into_iter().flatten().flatten();
     let directories = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));

@@ -1,4 +1,4 @@
-//! Memory events of version 1, which the kernel reports through file descriptors.
+//! Memory events of cgroup v1, which the kernel reports through file descriptors.
 
 use super::files;
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
@@ -7,10 +7,10 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Reports that a container has reached its memory limit.
+/// Signals that a container has reached its memory limit.
 ///
-/// In version 1 the kernel then kills one process, and the container may go on without it. The
-/// caller must end the rest. In version 2 the kernel ends the whole container.
+/// On cgroup v1 the kernel then kills one process, and the caller must kill the rest. On cgroup v2
+/// the kernel kills the whole container.
 #[derive(Debug)]
 pub struct OutOfMemory {
     event: OwnedFd,
@@ -18,10 +18,10 @@ pub struct OutOfMemory {
 }
 
 impl OutOfMemory {
-    /// Watches a group of version 1.
+    /// Watches a v1 cgroup.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// If a system call fails.
     pub(super) fn watch(directory: &Path) -> Result<OutOfMemory, String> {
         Ok(OutOfMemory {
             event: subscribe(directory, "memory.oom_control", "")?,
@@ -30,7 +30,7 @@ impl OutOfMemory {
     }
 
     /// Waits for the next event, at most for `timeout`. Returns false if there was none, or if the
-    /// group was removed.
+    /// cgroup was removed.
     #[must_use]
     pub fn wait(&self, timeout: Option<Duration>) -> bool {
         let timeout = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
@@ -43,7 +43,7 @@ impl OutOfMemory {
     /// Whether there was an event since the last call. Does not wait.
     #[must_use]
     pub fn happened(&self) -> bool {
-        // The removal of a group is reported like an event.
+        // The removal of a cgroup is reported like an event.
         count(&self.event) > 0 && self.directory.exists()
     }
 }
@@ -61,7 +61,7 @@ impl AsRawFd for OutOfMemory {
     }
 }
 
-/// Counts how often the kernel had to reclaim a container's memory. Version 1 only.
+/// Counts how often the kernel had to reclaim a container's memory. Cgroup v1 only.
 #[derive(Debug)]
 pub struct MemoryPressure {
     levels: [(OwnedFd, u64); 3],

@@ -20,9 +20,9 @@ impl Hierarchies {
         Hierarchies(hierarchies(&mounts, ""))
     }
 
-    /// The group of a process, as far as `name` is part of its path. Use it for
+    /// The cgroup of a process, as far as `name` is part of its path. Use it for
     /// [`Group::statistics`] only: it belongs to the program that has made it. `None` if there is
-    /// no such group.
+    /// no such cgroup.
     #[must_use]
     pub fn group_of(&self, pid: u32, name: &str) -> Option<Group> {
         let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
@@ -49,7 +49,7 @@ impl Hierarchies {
     }
 }
 
-/// The controllers that measure a group of version 2.
+/// The controllers that measure a v2 cgroup.
 fn controllers_of(path: &Path) -> Vec<Controller> {
     let names = fs::read_to_string(path.join("cgroup.controllers")).unwrap_or_default();
     let has = |controller: &Controller| {

@@ -13,28 +13,28 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// One container's cgroup. Store it with the container: a restarted agent goes on with the stored
-/// one.
+/// One container's cgroup. Store it with the container, so that a restarted agent can keep using
+/// it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Group {
     /// The container's own directories. The first one tracks its processes.
     #[serde(rename = "folders")]
     pub(super) directories: Vec<Directory>,
-    /// Files to enter directories that other containers are in too, such as those of the outer one.
+    /// The entry files of cgroups that are shared with other containers, such as the parent's.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) shared: Vec<PathBuf>,
-    /// The file that keeps the program attached which restricts the container's devices.
+    /// The pin of the BPF program that restricts the container's devices.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) device_program: Option<PathBuf>,
 }
 
 impl Group {
-    /// The files into which the container's first process writes `0`, to enter the group. It must
+    /// The files into which the container's first process writes `0`, to enter the cgroup. It must
     /// have only one thread.
     #[must_use]
     pub fn procs_files(&self) -> Vec<PathBuf> {
         let mut own = Vec::from_iter(&self.directories);
-        // The first allocations in a new memory group are slow, so that is entered last.
+        // The first allocations in a new memory cgroup are slow, so that is entered last.
         own.sort_by_key(|directory| {
             directory.version == Version::One && directory.has(Controller::Memory)
         });
@@ -54,23 +54,23 @@ impl Group {
             .map_err(Error::Update)
     }
 
-    /// Whether the group exists.
+    /// Whether the cgroup exists.
     #[must_use]
     pub fn exists(&self) -> bool {
         self.tracker()
             .is_some_and(|directory| directory.path.exists())
     }
 
-    /// Whether the group contains a process that is not a zombie. Nested containers count.
+    /// Whether the cgroup contains a process that is not a zombie. Nested containers count.
     #[must_use]
     pub fn is_populated(&self) -> bool {
         self.tracker().is_some_and(Directory::is_populated)
     }
 
-    /// Sends SIGKILL to all processes at once, also to those of nested containers. Does not wait.
+    /// Sends SIGKILL to all processes at once, including those of nested containers. Does not wait.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// If a system call fails.
     pub fn kill(&self) -> Result<(), Error> {
         self.tracker()
             .map_or(Ok(()), kill::kill)
@@ -88,13 +88,13 @@ impl Group {
             .map_err(Error::Kill)
     }
 
-    /// Removes the group and those of nested containers. A missing group is no error.
+    /// Removes the cgroup and those of nested containers, if they exist.
     ///
     /// # Errors
-    /// When a process is still in it.
+    /// If a process is still in it.
     pub fn remove(&self) -> Result<(), Error> {
-        // The directory that tracks processes goes last. As long as it exists, a restarted agent
-        // can find what is left.
+        // Remove the directory that tracks processes last. While it exists, a restarted agent can
+        // find what is left.
         let removed: Vec<_> = self
             .directories
             .iter()
@@ -124,21 +124,19 @@ impl Group {
     }
 
     /// Whether the kernel killed processes because memory ran out. Call this after the container's
-    /// end and before [`Group::remove`].
+    /// exit and before [`Group::remove`].
     #[must_use]
     pub fn limitation(&self) -> Option<Limitation> {
         self.with(Controller::Memory).and_then(memory::limitation)
     }
 
-    /// Watches for the moment when the container reaches its memory limit. The caller must then
-    /// end it. `None` if there is no limit, or if the kernel ends the whole container itself
-    /// (version 2).
+    /// Watches for the container to reach its memory limit, at which point the caller must kill it.
+    /// `None` if there is no limit, or on cgroup v2, where the kernel kills the whole container.
     ///
-    /// Events before the call are not reported, so a restarted agent must also look at
-    /// [`Group::limitation`].
+    /// Earlier events are not reported, so a restarted agent must also check [`Group::limitation`].
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// If the watch cannot be set up.
     pub fn out_of_memory(&self) -> Result<Option<OutOfMemory>, Error> {
         let directory = self.with_events();
         directory
@@ -146,10 +144,10 @@ impl Group {
             .transpose()
     }
 
-    /// Counts from now on how often the container's memory was scarce. `None` in version 2.
+    /// Starts counting the container's memory pressure events. `None` on cgroup v2.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// If the watch cannot be set up.
     pub fn memory_pressure(&self) -> Result<Option<MemoryPressure>, Error> {
         let directory = self.with_events();
         directory
@@ -157,8 +155,8 @@ impl Group {
             .transpose()
     }
 
-    /// The id by which the kernel names the group of the container's own processes. `None` without
-    /// version 2.
+    /// The id by which the kernel names the cgroup of the container's own processes. `None` without
+    /// cgroup v2.
     #[must_use]
     pub fn id(&self) -> Option<u64> {
         let mut directories = self.directories.iter();
@@ -168,7 +166,7 @@ impl Group {
         Some(entry.parent()?.metadata().ok()?.ino())
     }
 
-    /// The pids of all its processes, also those of nested containers.
+    /// The pids of all its processes, including those of nested containers.
     #[must_use]
     pub fn processes(&self) -> Vec<i32> {
         self.tracker().map(Directory::processes).unwrap_or_default()

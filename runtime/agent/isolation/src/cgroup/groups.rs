@@ -1,4 +1,4 @@
-//! What the host offers, and the groups of all containers.
+//! Detects the host's cgroup support, and manages the cgroups of all containers.
 
 use super::Error;
 use super::device::Device;
@@ -18,7 +18,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What containers are limited by.
+/// The controllers that limit containers.
 const WANTED: [Controller; 5] = [
     Controller::Cpu,
     Controller::Memory,
@@ -27,29 +27,29 @@ const WANTED: [Controller; 5] = [
     Controller::Io,
 ];
 
-/// Empty groups of this age are removed. A younger one may belong to a container that is starting.
+/// Empty cgroups of this age are removed. A younger one may belong to a container that is starting.
 const UNUSED_MAX: Duration = Duration::from_secs(3_600);
 
-/// Where containers have their groups.
+/// Where containers have their cgroups.
 #[derive(Clone, Debug)]
 pub struct Groups {
-    /// The directories with the groups of all containers. The first one tracks processes.
+    /// The directories with the cgroups of all containers. The first one tracks processes.
     directories: Vec<Directory>,
     missing: BTreeMap<Controller, String>,
     programs: Option<Arc<DevicePrograms>>,
     unified: Option<Hierarchy>,
-    /// The one group that all containers share in systemd's hierarchy of version 1. Without it they
-    /// would stay in the agent's service, and end with it.
+    /// The cgroup that all containers share in systemd's v1 hierarchy. Without it they would stay
+    /// in the agent's service, and be killed with it.
     outside: Option<Directory>,
 }
 
 impl Groups {
-    /// Looks up which controllers the host has, and creates the directory `name` for containers
-    /// wherever this process may. Mesos' name is `mesos`. Agents on the same host need different
+    /// Detects the host's controllers, and creates the parent cgroup `name` in every hierarchy
+    /// where this process may. Mesos uses the name `mesos`. Agents on the same host need different
     /// names.
     ///
-    /// The directory is outside of the agent's own group, so that containers do not end with the
-    /// agent's service. Only an ordinary user may have to create it there.
+    /// The parent is outside the agent's own cgroup, so that containers survive the agent's
+    /// service. Only an unprivileged agent may have to create it inside.
     #[must_use]
     pub fn find(name: &str) -> Groups {
         Groups::with(name, Intent::Prepare)
@@ -108,7 +108,7 @@ impl Groups {
     /// Creates the directory for containers in a hierarchy, if it is of any use.
     fn add(&mut self, hierarchy: &Hierarchy, name: &str, intent: Intent) {
         let by_2 = self.is_tracked_by_2();
-        // Version 2 measures CPU time and kills processes without any controller.
+        // Cgroup v2 measures CPU time and kills processes without any controller.
         let is_needed = |wanted: &Controller| {
             let tracks = matches!(wanted, Controller::CpuAccounting | Controller::Freezer);
             let has = self
@@ -139,7 +139,7 @@ impl Groups {
             controllers = enable(&path, intent, &mut self.missing);
             self.unified = Some(hierarchy.clone());
         } else if intent == Intent::Prepare && controllers.contains(&Controller::Memory) {
-            // Old kernels do not count nested groups otherwise. New ones always do.
+            // Old kernels do not count nested cgroups otherwise. New ones always do.
             let _ = try_write(&path.join("memory.use_hierarchy"), "1");
         }
         let directory = Directory {
@@ -147,7 +147,7 @@ impl Groups {
             version: hierarchy.version,
             controllers,
         };
-        // Without version 2, the freezer tracks processes, because it can stop and kill them.
+        // Without cgroup v2, the freezer tracks processes, because it can stop and kill them.
         if directory.has(Controller::Freezer) && !by_2 {
             self.directories.insert(0, directory);
         } else {
@@ -160,7 +160,7 @@ impl Groups {
         tracker.is_some_and(|directory| directory.version == Version::Two)
     }
 
-    /// Version 2 restricts devices by programs, which need no controller.
+    /// Cgroup v2 restricts devices by programs, which need no controller.
     fn add_device_programs(&mut self, name: &str, mounts: &str, intent: Intent) {
         let has_devices = |directory: &Directory| directory.has(Controller::Devices);
         if self.directories.iter().any(has_devices) || !self.is_tracked_by_2() {
@@ -181,7 +181,7 @@ impl Groups {
         }
     }
 
-    /// Whether the host lets this process create groups at all.
+    /// Whether the host lets this process create cgroups at all.
     #[must_use]
     pub fn is_usable(&self) -> bool {
         !self.directories.is_empty()
@@ -193,10 +193,10 @@ impl Groups {
         self.missing.get(&controller).map(String::as_str)
     }
 
-    /// Creates the group of a container, with its limits as far as the host has the controllers.
+    /// Creates the cgroup of a container, with its limits as far as the host has the controllers.
     ///
     /// # Errors
-    /// When the kernel refuses, when a container of this id is running, or when the devices cannot
+    /// When a system call fails, when a container of this id is running, or when the devices cannot
     /// be restricted. Nothing is left then.
     pub fn create(&self, id: &str, limits: &Limits) -> Result<Group, Error> {
         check_name(id)?;
@@ -209,7 +209,7 @@ impl Groups {
             return Err(Error::Unavailable(reason.to_owned()));
         }
         let mut group = self.named(id);
-        // systemd removes groups that are empty, so this one may be gone since the last container.
+        // systemd removes cgroups that are empty, so this one may be gone since the last container.
         let outside = self
             .outside
             .iter()
@@ -218,7 +218,7 @@ impl Groups {
         self.fill(group, Some(limits))
     }
 
-    /// Creates the group of a container within another. Without `limits` it shares those of the
+    /// Creates the cgroup of a container within another. Without `limits` it shares those of the
     /// outer container.
     ///
     /// # Errors
@@ -258,7 +258,7 @@ impl Groups {
         self.fill(nested, limits)
     }
 
-    /// Creates the directories of a group and sets its limits.
+    /// Creates the directories of a cgroup and sets its limits.
     fn fill(&self, mut group: Group, limits: Option<&Limits>) -> Result<Group, Error> {
         if group.is_populated() {
             let path = group
@@ -283,14 +283,14 @@ impl Groups {
                 Ok(group)
             }
             Err(error) => {
-                // The first error tells more than one about the removal.
+                // Report the original error rather than one from the cleanup.
                 let _ = group.remove();
                 Err(Error::Create(error))
             }
         }
     }
 
-    /// Restricts the devices of a group, if its limits have not done so. Returns the file that
+    /// Restricts the devices of a cgroup, if its limits have not done so. Returns the file that
     /// keeps the restriction.
     fn restrict(&self, group: &Group, devices: &[Device]) -> Result<Option<PathBuf>, String> {
         match (group.with(Controller::Devices), &self.programs) {
@@ -311,7 +311,7 @@ impl Groups {
     /// they are in `devices`. Files that are open already stay so.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// If a system call fails.
     pub fn change_devices(
         &self,
         group: &Group,
@@ -332,8 +332,8 @@ impl Groups {
             write(&directory.path.join("devices.deny"), &device.to_string())
                 .map_err(Error::Update)?;
         }
-        // The kernel passes on to inner groups only what it denies. New nested containers get the
-        // devices of the directory around them.
+        // The kernel propagates only denials to child cgroups. New nested containers inherit the
+        // devices of their parent directory.
         let directories = [directory.path.clone(), directory.between()];
         for path in directories.iter().filter(|path| path.exists()) {
             for device in devices {
@@ -343,7 +343,7 @@ impl Groups {
         Ok(())
     }
 
-    /// The group of this container, whether it exists or not.
+    /// The cgroup of this container, whether it exists or not.
     fn named(&self, id: &str) -> Group {
         Group {
             directories: self
@@ -356,8 +356,8 @@ impl Groups {
         }
     }
 
-    /// The groups of all containers that are not nested, by their ids. A restarted agent ends those
-    /// that it has no record of.
+    /// The cgroups of all containers that are not nested, by their ids. A restarted agent stops
+    /// those that it has no record of.
     #[must_use]
     pub fn all(&self) -> BTreeMap<String, Group> {
         let ids: BTreeSet<String> = self
@@ -376,12 +376,12 @@ impl Groups {
         ids.into_iter().map(with_program).collect()
     }
 
-    /// Removes old groups that contain no process. They are left over from agents whose work
+    /// Removes old cgroups that contain no process. They are left over from agents whose work
     /// directories were deleted.
     pub fn sweep(&self) {
         for group in self.all().values() {
             if is_old(group) && !group.is_populated() {
-                // A process may have entered meanwhile.
+                // A process may have entered in the meantime.
                 let _ = group.remove();
             }
         }
@@ -408,12 +408,12 @@ impl Groups {
             .map_err(Error::Remove)
     }
 
-    /// Lets containers start several ms earlier, by an option of version 2 for the whole host
-    /// (`favordynmods`): processes then enter a group without waiting for all CPUs. Forks get
-    /// slightly slower. The option stays until the next boot. Returns whether it was off before.
+    /// Enables the host-wide cgroup v2 option `favordynmods`, which starts containers a few ms
+    /// faster: processes can then enter a cgroup without waiting for all CPUs. Forks become
+    /// slightly slower. The option lasts until the next boot. Returns whether it was off before.
     ///
     /// # Errors
-    /// When the kernel is older than 6.0, or this process may not change the option.
+    /// If the kernel is older than 6.0, or this process may not change the option.
     pub fn speed_up_entry(&self) -> Result<bool, Error> {
         let is_off = |found: &&Hierarchy| !found.options.iter().any(|one| one == "favordynmods");
         let Some(unified) = self.unified.as_ref().filter(is_off) else {
@@ -436,13 +436,13 @@ impl Groups {
         changed.map_err(|error| {
             Error::Update(format!("cannot set 'favordynmods' for {path}: {error}"))
         })?;
-        // In a container with a namespace for groups, the kernel ignores the options.
+        // In a container with a namespace for cgroups, the kernel ignores the options.
         let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
         Ok(mounts.contains("favordynmods"))
     }
 }
 
-/// Whether the group was created long ago.
+/// Whether the cgroup was created long ago.
 fn is_old(group: &Group) -> bool {
     let directory = group
         .tracker()

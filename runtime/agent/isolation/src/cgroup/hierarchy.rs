@@ -5,13 +5,13 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-/// A part of the kernel that limits or measures the processes of a group.
+/// A part of the kernel that limits or measures the processes of a cgroup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Controller {
     /// CPU time: shares and quotas.
     Cpu,
-    /// Measures CPU time. Version 2 always does.
+    /// Measures CPU time. Cgroup v2 always does.
     CpuAccounting,
     /// Memory.
     Memory,
@@ -21,7 +21,7 @@ pub enum Controller {
     Devices,
     /// Reads and writes of block devices.
     Io,
-    /// Stops and continues all processes. Version 2 always can.
+    /// Stops and continues all processes. Cgroup v2 always can.
     Freezer,
 }
 
@@ -36,7 +36,7 @@ impl Controller {
         Controller::Freezer,
     ];
 
-    /// The kernel's name for it in version 1.
+    /// The kernel's name for it in cgroup v1.
     fn name_1(self) -> &'static str {
         match self {
             Controller::Cpu => "cpu",
@@ -77,17 +77,17 @@ pub struct Hierarchy {
     pub mount_point: PathBuf,
     /// The version of its files.
     pub version: Version,
-    /// What it controls. Empty for version 2, where the files tell it.
+    /// The hierarchy's controllers. Empty on cgroup v2, where a control file lists them.
     pub controllers: Vec<Controller>,
-    /// The group that is visible at the mount point.
+    /// The cgroup that is visible at the mount point.
     pub(super) root: PathBuf,
-    /// The group of this process, if it is visible below the mount point.
+    /// The cgroup of this process, if it is visible below the mount point.
     pub own: Option<PathBuf>,
     /// The options with which the hierarchy is mounted.
     pub options: Vec<String>,
 }
 
-/// The hierarchy of version 1 in which systemd tracks services. It controls nothing.
+/// The v1 hierarchy in which systemd tracks services. It controls nothing.
 const SYSTEMD: &str = "name=systemd";
 
 /// The hierarchies in `mounts` (`/proc/self/mountinfo`) that can limit or kill processes. `own` is
@@ -98,7 +98,7 @@ pub fn hierarchies(mounts: &str, own: &str) -> Vec<Hierarchy> {
     found
 }
 
-/// As [`hierarchies`], but those in which systemd can track services.
+/// Like [`hierarchies`], but those in which systemd can track services.
 pub fn of_services(mounts: &str, own: &str) -> Vec<Hierarchy> {
     let mut found = all(mounts, own);
     found.retain(|found| found.controllers.is_empty());
@@ -156,8 +156,8 @@ fn parse(line: &str, own: &str) -> Option<Hierarchy> {
 }
 
 impl Hierarchy {
-    /// The directory of a process's group. `groups` is the `/proc/<pid>/cgroup` of the process.
-    /// `None` if the group is not visible below the mount point.
+    /// The directory of a process's cgroup. `groups` is the `/proc/<pid>/cgroup` of the process.
+    /// `None` if the cgroup is not visible below the mount point.
     pub fn path_of(&self, groups: &str) -> Option<PathBuf> {
         let name = match (self.version, self.controllers.first()) {
             (Version::One, Some(controller)) => controller.name_1(),
@@ -170,7 +170,7 @@ impl Hierarchy {
     }
 }
 
-/// The path of a process's group in the hierarchy of this name, which is empty for version 2. The
+/// The path of a process's cgroup in the hierarchy of this name, which is empty for version 2. The
 /// lines of `own` look like `4:cpu,cpuacct:/path` and `0::/path`.
 fn own_group<'a>(own: &'a str, name: &str) -> Option<&'a str> {
     own.lines().find_map(|line| {

@@ -9,7 +9,7 @@ use std::fs;
 /// The part of [`Statistics`](super::Statistics) about block devices, named as in Mesos.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BlockIoStatistics {
-    /// One entry for each device, and in version 1 one for all.
+    /// One entry for each device, and in cgroup v1 one for all.
     pub throttling: Vec<BlockIo>,
 }
 
@@ -45,7 +45,7 @@ pub struct BlockIoValue {
 
 type ByDevice = BTreeMap<Option<DeviceNumber>, BlockIo>;
 
-/// Reads the statistics of a group.
+/// Reads the statistics of a cgroup.
 pub fn read(directory: &Directory) -> BlockIoStatistics {
     let text = |name| fs::read_to_string(directory.path.join(name)).unwrap_or_default();
     let mut devices = ByDevice::new();

@@ -1,4 +1,4 @@
-//! Ends all processes of a group.
+//! Kills all processes in a cgroup.
 
 use super::directory::Directory;
 use super::files::{try_write, write};
@@ -12,14 +12,14 @@ use std::time::{Duration, Instant};
 /// How long to wait until all processes are frozen. One that hangs in the kernel may never be.
 const FREEZE_MAX: Duration = Duration::from_millis(200);
 
-/// The pauses between two looks at a group that ends.
+/// The bounds of the polling interval while waiting for a cgroup to empty.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 
 /// Sends SIGKILL to all processes in the directory and below it.
 ///
 /// # Errors
-/// When the kernel refuses.
+/// If a system call fails.
 pub(crate) fn kill(directory: &Directory) -> Result<(), String> {
     if directory.version == Version::Two {
         let path = directory.path.join("cgroup.kill");
@@ -37,7 +37,7 @@ pub(crate) fn kill(directory: &Directory) -> Result<(), String> {
     freeze(directory, true)?;
     for pid in directory.processes() {
         if let Some(pid) = Pid::from_raw(pid) {
-            // The process may have ended, if it could not be frozen in time.
+            // The process may have exited, if it could not be frozen in time.
             let _ = kill_process(pid, Signal::KILL);
         }
     }
@@ -55,7 +55,7 @@ pub(crate) fn end(directory: &Directory, timeout: Duration) -> Result<(), String
         if began.elapsed() > timeout {
             let left = directory.processes();
             let path = directory.path.display();
-            return Err(format!("the processes {left:?} in {path} do not end"));
+            return Err(format!("the processes {left:?} in {path} do not exit"));
         }
         kill(directory)?;
         thread::sleep(pause);
@@ -64,7 +64,7 @@ pub(crate) fn end(directory: &Directory, timeout: Duration) -> Result<(), String
     Ok(())
 }
 
-/// Stops or continues all processes in the directory and below it.
+/// Freezes or thaws all processes in the directory and below it.
 fn freeze(directory: &Directory, stop: bool) -> Result<(), String> {
     let (file, value) = match (directory.version, stop) {
         (Version::One, true) => ("freezer.state", "FROZEN"),

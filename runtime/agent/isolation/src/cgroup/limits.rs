@@ -11,13 +11,13 @@ use std::path::Path;
 /// The default for the number of processes and threads.
 const PROCESSES_MAX: u64 = 4_096;
 
-/// The weight of one CPU in version 1 and 2, as in Mesos.
+/// The weight of one CPU in cgroup v1 and v2, as in Mesos.
 const WEIGHT: (f64, f64) = (1_024.0, 100.0);
 
-/// The weight of one revocable CPU in version 1 and 2.
+/// The weight of one revocable CPU in cgroup v1 and v2.
 const REVOCABLE_WEIGHT: (f64, f64) = (10.0, 1.0);
 
-/// The period within which a quota of CPU time is used up.
+/// The CFS period, to which a CPU quota applies.
 const PERIOD_MICROS: f64 = 100_000.0;
 
 /// The smallest quota that the kernel accepts.
@@ -26,15 +26,16 @@ const QUOTA_MICROS_MIN: f64 = 1_000.0;
 /// The resources of a container.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Limits {
-    /// The requested CPUs. They are the container's share while the host is busy.
+    /// The requested CPUs, which set the container's CPU weight under load.
     pub cpus: f64,
     /// Whether the CPUs are revocable: the container then gets a hundredth of the share.
     pub revocable: bool,
-    /// How many CPUs the container may use even if others are idle. `None` for all.
+    /// The CPU limit, which applies even if other CPUs are idle. `None` for no limit.
     pub cpus_max: Option<f64>,
     /// The requested memory.
     pub memory_bytes: u64,
-    /// The container ends if it uses more memory. At least 32 MiB. `None` for no limit.
+    /// The memory limit, at least 32 MiB. The container is killed if it exceeds it. `None` for no
+    /// limit.
     pub memory_max_bytes: Option<u64>,
     /// How many processes and threads it may have. `None` for no limit.
     pub processes_max: Option<u64>,
@@ -60,9 +61,9 @@ impl Limits {
         }
     }
 
-    /// How likely the kernel should end the container when the host runs out of memory, for
-    /// [`ContainerSpec::oom_score_adj`](crate::spec::ContainerSpec::oom_score_adj). Containers that
-    /// may use more memory than they requested go first. `None` keeps the default.
+    /// The value for [`ContainerSpec::oom_score_adj`](crate::spec::ContainerSpec::oom_score_adj).
+    /// When the host runs out of memory, containers that may exceed their request are killed first.
+    /// `None` keeps the default.
     #[must_use]
     pub fn oom_score_adj(&self, host_memory_bytes: u64) -> Option<i16> {
         let exceeds = self
@@ -105,7 +106,7 @@ impl Limits {
         let path = |name| directory.path.join(name);
         let write_quota: fn(&Path, &str) -> Result<(), String> = match quota {
             Some(_) => write,
-            // A new group has no quota. For each write, the kernel would check all other groups.
+            // A new cgroup has no quota. For each write, the kernel would check all other cgroups.
             None if is_new => |_, _| Ok(()),
             // A kernel without quotas lacks the files for them.
             None => write_if_exists,

@@ -22,8 +22,8 @@ pub struct Limitation {
     pub memory_bytes: u64,
 }
 
-/// Sets the limits of a directory. Later changes only ever raise the hard limit, as in Mesos: the
-/// container may use more than the new limit already, and would end.
+/// Sets the memory limits of a directory. As in Mesos, later changes only raise the hard limit,
+/// because a container that already exceeds a lower one would be killed.
 pub(crate) fn apply(directory: &Directory, limits: &Limits, is_new: bool) -> Result<(), String> {
     let request = limits.memory_bytes.max(BYTES_MIN);
     let most = limits.memory_max_bytes.map(|most| most.max(BYTES_MIN));
@@ -41,7 +41,7 @@ fn apply_1(directory: &Path, request: u64, most: Option<u64>, is_new: bool) -> R
     let with_swap = path("memory.memsw.limit_in_bytes");
     let text = most.map_or(String::from("-1"), |most| most.to_string());
     if is_new {
-        // Old kernels refuse this in inner groups. The limit holds without it.
+        // Old kernels refuse this in inner cgroups. The limit holds without it.
         let _ = try_write(&path("memory.swappiness"), "0");
         // The kernel never accepts a sum that is lower than the limit.
         write(&limit, &text)?;
@@ -80,9 +80,8 @@ fn is_raised(limit: &Path, most: Option<u64>) -> bool {
     most.is_none_or(|most| most > now)
 }
 
-/// Whether the kernel killed a process of the container because memory ran out. Call this after
-/// the container's end, because the last kill may still be missing before, and before the group is
-/// removed.
+/// Whether the OOM killer killed one of the container's processes. Call this after the container
+/// has exited, so that the last kill is counted, and before the cgroup is removed.
 pub fn limitation(directory: &Directory) -> Option<Limitation> {
     match directory.version {
         Version::One => limitation_1(&directory.path),
@@ -93,8 +92,8 @@ pub fn limitation(directory: &Directory) -> Option<Limitation> {
 fn limitation_1(directory: &Path) -> Option<Limitation> {
     let path = |name| directory.join(name);
     let control = numbers(&path("memory.oom_control"));
-    // `memory.failcnt` is no sign of a kill: the kernel also counts requests for memory that
-    // succeeded after it had freed some.
+    // `memory.failcnt` does not prove a kill: it also counts allocations that succeeded after
+    // reclaim.
     if control.get("oom_kill").is_none_or(|kills| *kills == 0) {
         return None;
     }
@@ -116,8 +115,8 @@ fn limitation_2(directory: &Path) -> Option<Limitation> {
         return None;
     }
     let is_own = count("memory.events.local", "oom") > 0;
-    // The counter of kills includes nested containers. One that reached its own limit is no
-    // reason to report this one.
+    // The kill counter includes nested containers. A nested container that hit its own limit must
+    // not be blamed on this one.
     let killed_here = ["memory.events.local", "leaf/memory.events.local"]
         .iter()
         .any(|file| count(file, "oom_kill") > 0);

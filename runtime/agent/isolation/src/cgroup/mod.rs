@@ -1,8 +1,7 @@
-//! Cgroups: they limit a container, measure it, and end it as a whole.
+//! Cgroups, which limit, measure and kill a container as a whole.
 //!
-//! A host has one hierarchy of groups for each controller (version 1), one for all of them (version
-//! 2), or both at once. So a container's [`Group`] consists of one directory in each hierarchy that
-//! is of use:
+//! A host has one hierarchy per controller (cgroup v1), a single unified hierarchy (cgroup v2), or
+//! both. A container's [`Group`] therefore consists of one directory in each useful hierarchy:
 //!
 //! ```text
 //! /sys/fs/cgroup/memory/mesos/<id>            version 1, the processes are directly in it
@@ -13,12 +12,12 @@
 //! Version 2 is used for tracking and killing even on hosts that limit resources with version 1,
 //! because it needs no controllers for that.
 //!
-//! - [`Groups`]: what the host offers; creates, lists and sweeps groups.
-//! - [`Limits`]: what a container may use. [`Device`]: which devices.
-//! - [`Group::limitation`] and [`Group::out_of_memory`]: whether memory ran out.
-//! - [`Statistics`]: what a container uses. [`Bounds`]: what all containers may use together.
-//! - [`Hierarchies`]: what containers of other programs use.
-//! - [`leave_service`] and [`enclosing_service`]: what survives the agent's service.
+//! - [`Groups`] detects the host's support, and creates, lists and sweeps cgroups.
+//! - [`Limits`] and [`Device`] define what a container may use.
+//! - [`Group::limitation`] and [`Group::out_of_memory`] report OOM kills.
+//! - [`Statistics`] is a container's usage, and [`Bounds`] the limit on all containers together.
+//! - [`Hierarchies`] measures containers that other programs created.
+//! - [`leave_service`] and [`enclosing_service`] let processes survive the agent's service.
 
 mod bounds;
 mod device;

@@ -1,4 +1,4 @@
-//! The directory with the groups of all containers: where it is, and what it can control.
+//! The parent cgroup of all containers: its location and its controllers.
 
 use super::directory::{Directory, make, names};
 use super::files::try_write;
@@ -21,10 +21,10 @@ pub const CONTROLLERS_2: [Controller; 4] = [
 /// The longest name of a file or directory in Linux.
 const NAME_BYTES_MAX: usize = 255;
 
-/// The group for the processes that were in the group around the directory for containers.
+/// The cgroup that receives the processes which were in the parent of the containers' cgroup.
 const MOVED: &str = "tepui-moved";
 
-/// How often the processes of a group are moved. They can fork meanwhile.
+/// How often the processes of a cgroup are moved. They can fork in the meantime.
 const MOVES_MAX: usize = 100;
 
 /// Whether the host may be changed.
@@ -37,10 +37,10 @@ pub enum Intent {
 }
 
 /// Finds or creates the directory for containers: at the hierarchy's root or, for an ordinary user,
-/// in the outermost group that belongs to that user.
+/// in the outermost cgroup that belongs to that user.
 ///
 /// # Errors
-/// When this process may create groups nowhere.
+/// When this process may create cgroups nowhere.
 pub(crate) fn root(hierarchy: &Hierarchy, name: &str, intent: Intent) -> Result<PathBuf, String> {
     let own = hierarchy.own.as_deref().unwrap_or(&hierarchy.mount_point);
     let visible = own
@@ -67,7 +67,7 @@ pub(crate) fn root(hierarchy: &Hierarchy, name: &str, intent: Intent) -> Result<
     Err(refused.unwrap_or_default())
 }
 
-/// Enables the controllers of version 2 for the containers in `root`. Returns those that work, and
+/// Enables the controllers of cgroup v2 for the containers in `root`. Returns those that work, and
 /// adds the reasons for others to `missing`.
 pub fn enable(
     root: &Path,
@@ -96,9 +96,10 @@ pub fn enable(
     enabled
 }
 
-/// Moves all processes of a group into a group within it. In a container, and in a service with
-/// `Delegate=yes`, the agent starts in the group around the containers. The kernel refuses `memory`
-/// for such a group. It accepts `cpu`, but then no process can enter the groups within.
+/// Moves all processes of a cgroup into a child cgroup. In a container, or in a service with
+/// `Delegate=yes`, the agent starts in the containers' parent cgroup. The kernel refuses to enable
+/// `memory` in a cgroup with processes. It accepts `cpu`, but then no process can enter the
+/// children.
 fn vacate(directory: &Path) -> Result<(), String> {
     // Only the host's root lacks this file. It may have both processes and controllers.
     let Ok(kind) = fs::read_to_string(directory.join("cgroup.type")) else {
@@ -124,21 +125,21 @@ fn vacate(directory: &Path) -> Result<(), String> {
         make(&leaf).map_err(failed)?;
         for pid in pids.lines() {
             match try_write(&leaf.join("cgroup.procs"), pid) {
-                // The process has ended meanwhile.
+                // The process has exited in the meantime.
                 Err(error) if Errno::from_io_error(&error) == Some(Errno::SRCH) => {}
                 moved => moved.map_err(failed)?,
             }
         }
     }
     Err(format!(
-        "{path} has processes that cannot be moved: start the agent in a group of its own"
+        "{path} has processes that cannot be moved: start the agent in its own cgroup"
     ))
 }
 
-/// Lets the containers nested in this one have limits of their own.
+/// Lets the containers nested in this one have their own limits.
 ///
 /// # Errors
-/// When the kernel refuses.
+/// If a system call fails.
 pub(crate) fn enable_nested(outer: &Directory) -> Result<(), String> {
     if outer.version == Version::One {
         return Ok(());
@@ -171,7 +172,7 @@ fn check_available(directory: &Path, controller: Controller) -> Result<(), Strin
     ))
 }
 
-/// Checks that [`enable_in`] has the right to do its work.
+/// Checks that this process has the permissions that [`enable_in`] requires.
 fn may_enable(directory: &Path, controller: Controller) -> Result<(), String> {
     let control = directory.join("cgroup.subtree_control");
     if lists(&control, controller) {
@@ -180,7 +181,7 @@ fn may_enable(directory: &Path, controller: Controller) -> Result<(), String> {
     access(&control, Access::WRITE_OK).map_err(|error| not_enabled(directory, controller, &error))
 }
 
-/// Enables a controller for the groups in a directory of version 2.
+/// Enables a controller for the cgroups in a v2 directory.
 fn enable_in(directory: &Path, controller: Controller) -> Result<(), String> {
     check_available(directory, controller)?;
     let control = directory.join("cgroup.subtree_control");

@@ -1,4 +1,4 @@
-//! Keeps what must outlive the agent out of the groups of the agent's service. systemd kills all
+//! Keeps what must outlive the agent out of the cgroups of the agent's service. systemd kills all
 //! processes in them when the service stops or restarts.
 
 use super::Error;
@@ -8,8 +8,8 @@ use super::root::{Intent, root};
 use std::fs;
 use std::path::Path;
 
-/// The group of the watchdogs of all agents. It is beside the directories for containers, because
-/// every group within those is taken for a container.
+/// The cgroup for the watchdogs of all agents. It is outside the containers' parent cgroups,
+/// because every cgroup in those is treated as a container.
 const WATCHDOG_CGROUP: &str = "tepui-keepers";
 
 /// The hierarchies by which a service manager can find this process.
@@ -21,10 +21,10 @@ pub(super) fn tracking() -> Vec<Hierarchy> {
     found
 }
 
-/// Moves a child of this process out of this process' service.
+/// Moves a child of this process out of this process's service.
 ///
 /// # Errors
-/// When this process may create no group, or the child has ended.
+/// When this process may create no cgroup, or the child has exited.
 pub fn leave_service(pid: u32) -> Result<(), Error> {
     let leave = |hierarchy: &Hierarchy| {
         let group = root(hierarchy, WATCHDOG_CGROUP, Intent::Prepare)?;
@@ -51,8 +51,8 @@ pub fn enclosing_service(name: &str) -> Option<String> {
     })
 }
 
-/// The group of the innermost unit around `group`, if that is a service. A scope, such as that of a
-/// terminal, is not restarted.
+/// The cgroup of the innermost unit around `group`, if that is a service. A scope, such as that of
+/// a terminal, is not restarted.
 fn service_of(group: &Path) -> Option<&Path> {
     let is =
         |directory: &Path, kind: &str| directory.extension().is_some_and(|found| found == kind);

@@ -1,5 +1,5 @@
-//! What a container with a root file system of its own sees of its cgroup. Programs such as the JVM
-//! read their limits there.
+//! What a container with its own root file system sees of its cgroup. Programs such as the JVM read
+//! their limits there.
 
 use super::group::Group;
 use super::hierarchy::{Controller, Version};
@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 /// Where programs look for cgroups.
 const TOP: &str = "/sys/fs/cgroup";
 
-/// The hierarchies of version 1 that a container sees, and whether the JVM needs them: it ignores
-/// all limits if one of those is not mounted.
+/// The v1 hierarchies that a container sees, and whether the JVM needs them: it ignores all limits
+/// if one of those is not mounted.
 const SHOWN: [(&str, Option<Controller>, bool); 5] = [
     ("cpu", Some(Controller::Cpu), true),
     ("cpuacct", Some(Controller::CpuAccounting), true),
@@ -21,7 +21,7 @@ const SHOWN: [(&str, Option<Controller>, bool); 5] = [
 ];
 
 impl Group {
-    /// The mounts that show the container its limits, read-only. `None` if the group has no limits
+    /// The mounts that show the container its limits, read-only. `None` if the cgroup has no limits
     /// of its own.
     #[must_use]
     pub fn view(&self) -> Option<Vec<Mount>> {
@@ -41,7 +41,7 @@ impl Group {
             if let Some(own) = own.filter(|own| own.version == Version::One) {
                 mounts.push(read_only(&own.path, &target));
             } else if is_needed && let Some(source) = directory_in(&inherited, name) {
-                // The container stays in the agent's group here, which may contain groups of
+                // The container stays in the agent's cgroup here, which may contain cgroups of
                 // others. It is covered, and so only appears in the list of mounts.
                 mounts.extend([read_only(&source, &target), empty(&target)]);
             }
@@ -50,7 +50,7 @@ impl Group {
     }
 }
 
-/// The directory of a process's group in the hierarchy of version 1 with this name. `groups` is the
+/// The directory of a process's cgroup in the v1 hierarchy with this name. `groups` is the
 /// `/proc/<pid>/cgroup` of the process.
 fn directory_in(groups: &str, name: &str) -> Option<PathBuf> {
     let group = groups.lines().find_map(|line| {
@@ -58,7 +58,7 @@ fn directory_in(groups: &str, name: &str) -> Option<PathBuf> {
         names.split(',').any(|one| one == name).then_some(path)
     })?;
     let hierarchy = Path::new(TOP).join(name);
-    // If the agent runs in a container, only its own group may be mounted.
+    // If the agent runs in a container, only its own cgroup may be mounted.
     let directories = [hierarchy.join(group), hierarchy];
     directories.into_iter().find(|directory| directory.is_dir())
 }

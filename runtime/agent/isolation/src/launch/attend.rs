@@ -37,13 +37,14 @@ impl Signals {
         mut pass_on: impl FnMut(Signal),
     ) -> u8 {
         loop {
-            // One signal may stand for the end of many children.
+            // Signals are coalesced, so one SIGCHLD can stand for many children.
             loop {
                 match wait(WaitOptions::NOHANG) {
                     Ok(Some((pid, status))) if pid == child => return exit_status(status),
                     Ok(Some(_)) => {}
                     Ok(None) => break,
-                    // It cannot end unseen. If it did, do not wait forever.
+                    // The child cannot exit without being reaped here. If it somehow did, do not
+                    // wait forever.
                     Err(_) => return NOT_STARTED,
                 }
             }
@@ -54,10 +55,10 @@ impl Signals {
         }
     }
 
-    /// As [`Signals::attend`], for the program of a container, which receives `stop` in place of
-    /// SIGTERM. After that signal, this also waits for all other processes of the container: a
-    /// shell ends at once, while the program that it has started may need its grace period. The
-    /// agent kills the container when that period is over.
+    /// Like [`Signals::attend`], for a container's program, which receives `stop` instead of
+    /// SIGTERM. After that signal, also waits for all other processes in the container: a shell
+    /// exits immediately, while its children may need their grace period. The agent kills the
+    /// container when the grace period is over.
     pub(super) fn attend_container(
         &self,
         program: &Running,
@@ -79,9 +80,9 @@ impl Signals {
         status
     }
 
-    /// Waits until this process has no children. Each process group among them receives `stop`
-    /// once, unless it is `signalled`. Processes that still have a parent are left to that parent:
-    /// a database, for example, stops its workers in an order of its own.
+    /// Waits until this process has no children. Sends `stop` once to each of their process groups,
+    /// unless it is in `signalled`. Processes that still have a parent are left to it: a database,
+    /// for example, stops its workers in a specific order.
     fn stop_orphans(&self, signalled: Pid, stop: Signal, relay: &mut Relay) {
         let mut signalled = BTreeSet::from([signalled.as_raw_nonzero()]);
         while reap() {
@@ -119,7 +120,7 @@ impl Signals {
     }
 }
 
-/// Reaps the children that have ended. Returns whether any is left.
+/// Reaps the children that have exited. Returns whether any is left.
 fn reap() -> bool {
     loop {
         match wait(WaitOptions::NOHANG) {
@@ -151,14 +152,14 @@ fn group_of(process: Pid) -> Option<Pid> {
 /// Kills the orphans that this process has adopted, and their descendants. Without a pid namespace
 /// or a cgroup, nothing else shows that they belong to the container.
 pub(super) fn end_orphans() {
-    /// A fork bomb may outrun the kills. The agent goes on with what is left.
+    /// A fork bomb may outrun the kills. The agent deals with whatever is left.
     const ROUNDS_MAX: usize = 400;
     for _ in 0..ROUNDS_MAX {
         if !reap() {
             return;
         }
         for pid in children() {
-            // It may have ended.
+            // The process may already have exited.
             let _ = kill_process(pid, Signal::KILL);
         }
         thread::sleep(Duration::from_millis(1));

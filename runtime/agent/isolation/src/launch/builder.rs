@@ -33,28 +33,28 @@ pub struct Helper {
 /// A container that can be started.
 #[derive(Debug)]
 pub struct Launch {
-    /// The command of the container's supervisor. Its input is taken. Its output and error output
-    /// are the program's: redirect both, because the program's user becomes the owner of the files.
-    /// It starts from an empty environment. The agent may add variables that are harmless to a
-    /// process of root: the container's helper processes have them, the program does not.
+    /// The command that starts the container's supervisor. Its stdin is already in use. Its stdout
+    /// and stderr become the program's; redirect both, because the program's user becomes the owner
+    /// of those files. Its environment starts empty. The agent may add variables that are harmless
+    /// to a root process: the helper processes see them, but the program does not.
     pub command: Command,
     /// Tells when the program was started, or why it was not.
     pub report: Report,
 }
 
-/// A supervisor that has no record yet. It ends if this value is dropped.
+/// A supervisor that has not received its spec yet. It exits if this value is dropped.
 #[derive(Debug)]
 pub struct Waiting(pub(super) UnixStream);
 
 impl Helper {
-    /// This program itself. Its `main` must serve [`HELPER`].
+    /// Uses the current binary as the helper. Its `main` must handle [`HELPER`].
     #[must_use]
     pub fn own() -> Helper {
         Helper::at(Path::new("/proc/self/exe"))
     }
 
-    /// Another program whose `main` serves [`HELPER`]. A small one saves memory: the kernel cannot
-    /// share all pages of a large one between containers.
+    /// Uses another binary whose `main` handles [`HELPER`]. A small binary saves memory, because
+    /// the kernel cannot share all pages of a large one between containers.
     #[must_use]
     pub fn at(path: &Path) -> Helper {
         // A program in a container can reach the file of its helper through /proc. Root there could
@@ -65,7 +65,8 @@ impl Helper {
                 _file: Some(file),
                 launcher: Mutex::default(),
             },
-            // An ordinary user cannot protect it. Neither can their containers harm it.
+            // An unprivileged agent cannot protect the binary, but its containers cannot harm it
+            // either.
             Err(_) => Helper {
                 path: path.to_owned(),
                 _file: None,
@@ -80,7 +81,7 @@ impl Helper {
     /// status is the program's exit code, or 128 + signal.
     ///
     /// # Errors
-    /// When the record contradicts itself, or when the host has no more files.
+    /// When the spec contradicts itself, or when the host has no more files.
     pub fn launch(&self, spec: &ContainerSpec, stdin: Option<OwnedFd>) -> Result<Launch, Error> {
         let (ours, theirs) = UnixStream::pair().map_err(Error::host("create a socket"))?;
         let report = Waiting(ours).send(spec, stdin)?;
@@ -98,10 +99,10 @@ impl Helper {
 }
 
 impl Waiting {
-    /// Sends the record and the program's input, as [`Helper::launch`] does.
+    /// Sends the spec and the program's input, as [`Helper::launch`] does.
     ///
     /// # Errors
-    /// As for [`Helper::launch`], and when the supervisor has ended.
+    /// As for [`Helper::launch`], and when the supervisor has exited.
     pub fn send(self, spec: &ContainerSpec, stdin: Option<OwnedFd>) -> Result<Report, Error> {
         spec.check()?;
         let record =
@@ -153,7 +154,7 @@ fn write_protected(path: &Path) -> io::Result<OwnedFd> {
     layers.push(":/dev");
     let overlay = fsopen("overlay", FsOpenFlags::FSOPEN_CLOEXEC)?;
     fsconfig_set_string(&overlay, "lowerdir", &layers)?;
-    // The file keeps its number, by which it is checked below.
+    // With `xino`, the file keeps its inode number, which is checked below.
     fsconfig_set_string(&overlay, "xino", "off")?;
     fsconfig_create(&overlay)?;
     let attributes = MountAttrFlags::MOUNT_ATTR_RDONLY;

@@ -13,7 +13,7 @@ pub(super) const ROLE: Role = Role {
     run,
 };
 
-/// Makes a container, starts its program, and waits for its end.
+/// Sets up a container, starts its program, and waits for the program to exit.
 fn run(stage: &mut Stage) -> Result<u8, String> {
     let signals = Signals::catch()?;
     stage.end_with_parent()?;
@@ -33,14 +33,15 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
     Ok(signals.attend_container(&running, stop, &mut stage.relay))
 }
 
-/// Makes the mounts, and starts the program. Also returns the container's user namespace.
+/// Sets up the mounts and starts the program. Also returns the container's user namespace.
 fn start(stage: &mut Stage, spec: &ContainerSpec) -> Result<(Running, Option<OwnedFd>), String> {
     if starter::prepare_to_share_memory(spec) {
         let made = mounts::make(spec, None)?;
         return Ok((Running::at_once(stage, made)?, None));
     }
     if spec.is_process_1 {
-        // This process stays above the program, so that its end still ends the whole container.
+        // This process stays in the outer PID namespace, so that its exit still kills the whole
+        // container.
         namespaces::choose_pids(&Namespace::New)?;
     }
     // The starter gets ready while the mounts are being made.

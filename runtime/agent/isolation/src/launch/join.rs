@@ -8,7 +8,7 @@ use rustix::process::{Pid, PidfdFlags, pidfd_open};
 use std::fs;
 use std::os::fd::OwnedFd;
 
-/// The first process inside of a container, to be named in the record of a program that joins it.
+/// The first process inside of a container, to be named in the spec of a program that joins it.
 /// `supervisor` is the pid of the agent's child. `None` if the container has no process yet, or has
 /// ended.
 #[must_use]
@@ -16,7 +16,7 @@ pub fn first_process(supervisor: u32) -> Option<Process> {
     Process::read(first_pid(supervisor)?)
 }
 
-/// Only the pid of the [`first_process`].
+/// The PID of the [`first_process`].
 #[must_use]
 pub fn first_pid(supervisor: u32) -> Option<u32> {
     let path = format!("/proc/{supervisor}/task/{supervisor}/children");
@@ -34,7 +34,7 @@ pub(super) fn open(process: Process) -> Result<(OwnedFd, Tree), String> {
     // A program that is process 1 has another namespace than the init.
     let pids =
         fs::File::open(format!("/proc/{}/ns/pid_for_children", process.pid)).map_err(|_| gone())?;
-    // All three stay with the same process, so check its start time after opening them.
+    // All three descriptors are bound to one process, so verify its start time after opening them.
     if !process.exists() {
         return Err(gone());
     }
@@ -42,8 +42,9 @@ pub(super) fn open(process: Process) -> Result<(OwnedFd, Tree), String> {
     Ok((opened, tree))
 }
 
-/// Moves this process into all other namespaces of the container, in one step: after some of them,
-/// it would have no right to enter the rest. `maps_ids` tells whether it has a user namespace.
+/// Moves this process into the container's other namespaces in a single step, because after
+/// entering some it would lack permission to enter the rest. `maps_ids` is whether the container
+/// has a user namespace.
 pub(super) fn enter(target: &OwnedFd, maps_ids: bool) -> Result<(), String> {
     let mut kinds = CloneFlags::CLONE_NEWNS
         | CloneFlags::CLONE_NEWIPC

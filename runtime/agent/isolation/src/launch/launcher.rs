@@ -1,7 +1,7 @@
-//! The launcher: a small process that stays beside the agent, and forks its supervisors.
+//! The launcher: a small process next to the agent that forks its supervisors.
 //!
-//! It never receives a record, so a supervisor inherits nothing of other containers. Supervisors
-//! are children of the agent, not of the launcher, which can therefore end at any time.
+//! It never receives a spec, so a supervisor inherits nothing from other containers. Supervisors
+//! are children of the agent, so the launcher can exit at any time.
 
 use super::Error;
 use super::builder::{Helper, Waiting};
@@ -33,17 +33,17 @@ const LABEL_BYTES_MAX: usize = 4_200;
 /// How long a launcher may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What a supervisor has before it receives its record.
+/// What a supervisor has before it receives its spec.
 #[derive(Clone, Copy, Debug)]
 pub struct Inherited<'a> {
     /// `NAME=value`, which is shown as the environment of the container's helper processes.
     pub label: &'a OsStr,
-    /// Its working directory.
+    /// The supervisor's working directory.
     pub directory: BorrowedFd<'a>,
     /// The program's output. A regular file is filled through a pipe. The program's user becomes
     /// the owner of the pipe.
     pub stdout: BorrowedFd<'a>,
-    /// As `stdout`, for the program's error output.
+    /// As `stdout`, for the program's stderr.
     pub stderr: BorrowedFd<'a>,
 }
 
@@ -53,7 +53,7 @@ impl Helper {
     /// yet, or if it has ended. A launcher ends when this value is dropped.
     ///
     /// # Errors
-    /// When the host has no more files or processes.
+    /// When the host has run out of files or processes.
     pub fn supervisor(
         &self,
         inherited: Inherited<'_>,
@@ -66,8 +66,8 @@ impl Helper {
                 self.current().take_if(|now| Arc::ptr_eq(now, &launcher));
             })
         };
-        // The launcher may have been killed. A supervisor without a record ends by itself, so a
-        // second request cannot start the program twice.
+        // Retry once, because the launcher may have been killed. A supervisor that never gets a
+        // spec exits, so a second request cannot start the program twice.
         let answer = attempt().or_else(|_: io::Error| attempt());
         answer
             .map_err(Error::host("start a process for it"))?
@@ -137,7 +137,7 @@ fn answer(line: impl AsFd, answer: &Result<Process, String>) {
     }
 }
 
-/// The memory that the kernel shows as this process' environment. `None` if this process is no
+/// The memory that the kernel shows as this process's environment. `None` if this process is not a
 /// launcher. Call this only once.
 #[allow(unsafe_code)]
 pub(super) fn environment() -> Option<&'static mut [u8]> {
@@ -171,7 +171,8 @@ pub(super) fn serve(environment: &mut [u8]) -> Result<(), String> {
         if count == 0 {
             return Ok(());
         }
-        // Files are missing if the host has no more. The agent then finds its socket closed.
+        // Descriptors are missing if the host has run out of them. The agent then finds its socket
+        // closed.
         if let Ok(files) = <[OwnedFd; 4]>::try_from(files) {
             match fork(Parent::Same) {
                 Ok(Some(_)) => {}

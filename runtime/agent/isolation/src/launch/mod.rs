@@ -1,21 +1,22 @@
 //! Starts containers.
 //!
-//! The agent has threads, and a process with threads cannot prepare a container safely. So the
-//! agent starts its own binary again, as the **launcher**. For each container, that forks into up
-//! to three processes with a single thread:
+//! The agent is multithreaded, and cannot safely prepare a container itself. So it starts its own
+//! binary again as the **launcher**, which forks up to three single-threaded processes per
+//! container:
 //!
-//! 1. The **supervisor** is the agent's child. It enters the cgroups, writes the pid file, copies
-//!    the output, and later stores the exit status. It stays on the host's side.
-//! 2. The **init** makes the namespaces and mounts. It is process 1 of the container, passes
-//!    signals on to the program, and reaps orphans. It ends with the program or, after SIGTERM,
-//!    with the last process. In a container without namespaces, the supervisor does this work.
-//! 3. The **starter** takes on the program's user and restrictions, and then becomes the program.
+//! 1. The **supervisor** is the agent's child, and stays on the host's side. It enters the cgroups,
+//!    writes the PID file, copies the output, and finally stores the exit status.
+//! 2. The **init** creates the namespaces and mounts. As process 1 of the container, it forwards
+//!    signals to the program and reaps orphans. It exits with the program or, after SIGTERM, with
+//!    the last process. In a container without namespaces, the supervisor does this work.
+//! 3. The **starter** switches to the program's user and restrictions, and then executes the
+//!    program.
 //!
-//! The supervisor has a socket as its standard input. Over the socket it receives the record and
-//! the program's real input. Nothing of a container is in arguments or environment variables of
-//! these processes, where other users could read it, or where it could change them.
+//! The supervisor's stdin is a socket, over which it receives the spec and the program's real
+//! stdin. No container data is passed in arguments or environment variables, where other users
+//! could read it or it could affect these processes.
 //!
-//! [`Helper::launch`] loads the binary for a single supervisor instead, without a launcher.
+//! [`Helper::launch`] instead executes the binary for a single supervisor, without a launcher.
 
 mod attend;
 mod builder;
@@ -58,7 +59,8 @@ pub const HELPER: &str = "container-helper";
 /// The exit code of a container whose program was not started. Its [`Report`] has the reason.
 const NOT_STARTED: u8 = 125;
 
-/// Serves [`HELPER`]. Call it before anything else: the process must have a single thread.
+/// The entry point for [`HELPER`]. Call it before anything else: the process must be
+/// single-threaded.
 pub fn helper() -> ExitCode {
     stage::close_others();
     let served = stage::reset_signals().and_then(|()| match launcher::environment() {
@@ -74,7 +76,7 @@ pub fn helper() -> ExitCode {
     }))
 }
 
-/// Receives a record, and runs its container. Returns the exit status. `me` is this process, if it
+/// Receives a spec, and runs its container. Returns the exit status. `me` is this process, if it
 /// was read already.
 fn supervise(me: Option<Process>) -> u8 {
     leave_terminal();
@@ -94,7 +96,7 @@ fn leave_terminal() {
     let _ = rustix::process::setsid();
 }
 
-/// Adds to an error what failed.
+/// Adds the failed action to an error message.
 trait Explain<T> {
     /// `what` completes "cannot ..".
     fn cannot(self, what: impl Display) -> Result<T, String>;

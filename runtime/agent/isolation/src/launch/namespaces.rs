@@ -12,7 +12,7 @@ use std::path::Path;
 pub(super) fn choose_pids(namespace: &Namespace) -> Result<(), String> {
     match namespace {
         Namespace::Shared => Ok(()),
-        Namespace::New => unshare(CloneFlags::CLONE_NEWPID).cannot("make a pid namespace"),
+        Namespace::New => unshare(CloneFlags::CLONE_NEWPID).cannot("create a pid namespace"),
         Namespace::At(path) => enter_at(path, CloneFlags::CLONE_NEWPID),
     }
 }
@@ -35,7 +35,7 @@ pub(super) fn enter(spec: &ContainerSpec) -> Result<(), String> {
     new.set(CloneFlags::CLONE_NEWNS, spec.has_own_mounts());
     // The container's own cgroups look like the top ones. An image has no use for the others.
     new.set(CloneFlags::CLONE_NEWCGROUP, spec.root.is_some());
-    unshare(new).cannot("make namespaces")?;
+    unshare(new).cannot("create namespaces")?;
     if let Some(name) = &spec.hostname {
         sethostname(name.as_bytes()).cannot(format_args!("set the host name '{name}'"))?;
     }
@@ -54,8 +54,8 @@ fn enter_at(path: &Path, kind: CloneFlags) -> Result<(), String> {
     setns(namespace, kind).cannot(what)
 }
 
-/// Lets all users of this network namespace listen on ports below 1024 and use `ping`. Root of a
-/// container with an id map has no rights over the network, but images expect it to do both.
+/// Lets all users in this network namespace listen on ports below 1024 and use `ping`. Root in an
+/// ID-mapped container has no privileges over the network, but images expect both to work.
 fn open_ports() {
     let settings = [
         ("ip_unprivileged_port_start", "0"),

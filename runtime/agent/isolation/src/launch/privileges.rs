@@ -19,7 +19,7 @@ pub(super) fn assume(ids: Option<&Ids>, capabilities: Option<Capabilities>) -> R
     let Some(capabilities) = capabilities else {
         return ids.map_or(Ok(()), become_plain_user);
     };
-    // The order matters: after each of these steps, there is no right to do the ones before.
+    // The order matters: each step drops the privileges that the earlier steps require.
     limit(capabilities.bounding())?;
     if let Some(ids) = ids {
         set_keep_capabilities(true).cannot("keep capabilities")?;
@@ -39,15 +39,15 @@ pub(super) fn assume(ids: Option<&Ids>, capabilities: Option<Capabilities>) -> R
         return set_capabilities(None, not_inheritable(effective)).cannot("set capabilities");
     }
     set_capabilities(None, all_of(effective)).cannot("set capabilities")?;
-    // Other users would lose their capabilities when they start a program.
+    // Users other than root need ambient capabilities, or they would lose them on `exec`.
     each(effective).try_for_each(|one| {
         configure_capability_in_ambient_set(one, true).cannot("set capabilities")
     })
 }
 
-/// Takes on an id of the host that no other container has, before a user namespace is made. The
-/// kernel counts some resources, such as inotify instances, for each owner of a namespace. If root
-/// were the owner, one container could use up those of the whole host.
+/// Switches to a host ID that no other container uses, before creating a user namespace. The kernel
+/// counts some resources, such as inotify instances, per namespace owner. If root were the owner,
+/// one container could exhaust them for the whole host.
 pub(super) fn become_owner(map: IdMap, supervisor_pid: u32) -> Result<(), String> {
     let owner = map
         .first
@@ -59,13 +59,14 @@ pub(super) fn become_owner(map: IdMap, supervisor_pid: u32) -> Result<(), String
     let held = capabilities(None).cannot("read capabilities")?;
     let root = Uid::from_raw_unchecked(0);
     set_thread_res_uid(root, Uid::from_raw_unchecked(owner), root)
-        // The kernel takes them away with the user. Some hosts need them for a user namespace.
+        // Changing the user clears the capabilities, but some hosts require them to create a user
+        // namespace.
         .and_then(|()| set_capabilities(None, held))
         .cannot("become the owner of a user namespace")
 }
 
-/// Takes all rights from this process except to signal the container's programs. `user_namespace`
-/// is the container's.
+/// Drops all privileges except the one to signal the container's programs. `user_namespace` is the
+/// container's.
 pub(super) fn keep_only_kill(user_namespace: Option<&OwnedFd>) -> Result<(), String> {
     if let Some(namespace) = user_namespace {
         setns(namespace, CloneFlags::CLONE_NEWUSER).cannot("enter the user namespace")?;
@@ -81,7 +82,8 @@ fn become_plain_user(ids: &Ids) -> Result<(), String> {
     if ids.uid == 0 {
         return Ok(());
     }
-    // The kernel takes them away from root only. An agent may be another user with capabilities.
+    // The kernel clears capabilities only when leaving root, but an agent may be another user with
+    // capabilities.
     clear_ambient_capability_set()
         .and_then(|()| set_capabilities(None, all_of(CapabilitySet::empty())))
         .cannot("drop capabilities")
@@ -100,7 +102,8 @@ fn become_user(ids: &Ids) -> Result<(), String> {
     set_thread_groups(&groups)
         .and_then(|()| set_thread_res_gid(group, group, group))
         .and_then(|()| set_thread_res_uid(user, user, user))
-        // With `fs.suid_dumpable=1`, the kernel has just opened this process to its new user.
+        // With `fs.suid_dumpable=1`, changing the user has just made this process traceable by that
+        // user.
         .and_then(|()| set_dumpable_behavior(DumpableBehavior::NotDumpable))
         .cannot(format_args!("become user {uid} with group {gid}"))
 }
@@ -110,7 +113,7 @@ fn limit(kept: CapabilitySet) -> Result<(), String> {
     for one in each(CapabilitySet::from_bits_retain(!kept.bits())) {
         match remove_capability_from_bounding_set(one) {
             Ok(()) => {}
-            // The kernel has no more kinds.
+            // This capability number is beyond the last one that the kernel knows.
             Err(Errno::INVAL) => break,
             Err(error) => return Err(error).cannot("limit capabilities"),
         }

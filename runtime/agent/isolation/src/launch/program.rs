@@ -1,4 +1,4 @@
-//! The program of a container, as the process sees it that starts and attends it.
+//! A container's program, as seen by the process that starts and supervises it.
 
 use super::mounts::{self, Made, Tree};
 use super::stage::{Stage, receive, send};
@@ -21,7 +21,7 @@ pub(super) struct Program {
     pid: Pid,
     line: UnixStream,
     is_ready: bool,
-    /// The `/proc` that a starter has made which is process 1.
+    /// The `/proc` that the starter created, if the starter is process 1.
     pub(super) proc: Option<OwnedFd>,
 }
 
@@ -29,12 +29,12 @@ pub(super) struct Program {
 pub(super) struct Running {
     pub(super) pid: Pid,
     is_process_1: bool,
-    /// While it is open, the starter finds that this process runs.
+    /// While this socket is open, the starter can tell that this process is alive.
     _line: Option<UnixStream>,
     _terminal: Option<OwnedFd>,
 }
 
-/// What the starter learns when everything is ready for the program.
+/// The message that tells the starter that the container is ready.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Order {
     /// `None` if the program keeps the user of its starter.
@@ -57,9 +57,9 @@ impl Running {
     /// Passes a signal on to the program and what it has started: a shell, for example, does not
     /// tell its children.
     pub(super) fn signal(&self, signal: Signal) {
-        // Process 1 stops its children in an order of its own.
+        // Signal only the program if it is process 1, which stops its children in its own order.
         if self.is_process_1 || kill_process_group(self.pid, signal).is_err() {
-            // It has no group of its own yet. It may also have ended already.
+            // The program has no process group yet, or has already exited.
             let _ = kill_process(self.pid, signal);
         }
     }
@@ -142,7 +142,8 @@ impl Program {
         if let (Some(terminal), Some(_)) = (&terminal, &spec.root) {
             mounts::make_console(tree, &terminal.program_end)?;
         }
-        // Set them from here: the starter may have no right to raise them any more.
+        // Set the limits from this process, because the starter may no longer have permission to
+        // raise them.
         set_limits(Some(self.pid), spec)?;
         if let (Some(terminal), Some(to)) = (&terminal, stage.report()) {
             report::terminal(to, &terminal.master);
@@ -152,7 +153,7 @@ impl Program {
             .map(|terminal| terminal.program_end.as_fd())
             .collect();
         let order = postcard::to_allocvec(&Order { account }).cannot("encode an order")?;
-        // If the starter has ended, it has reported why.
+        // If the starter has exited, it has reported why.
         send(&self.line, &[0], &program_end).map_err(|_| String::new())?;
         self.line.write_all(&order).map_err(|_| String::new())?;
         self.line

@@ -15,7 +15,7 @@ impl Process {
     #[must_use]
     pub fn read(pid: u32) -> Option<Process> {
         let text = stat_line(pid)?;
-        // The command's name may contain blanks and parentheses, so count the fields from the last
+        // The command's name may contain spaces and parentheses, so count the fields from the last
         // parenthesis. Field 22 of proc(5) is the 20th after the name.
         let (_, after_name) = text.rsplit_once(')')?;
         let start_ticks = after_name.split_ascii_whitespace().nth(19)?.parse().ok()?;
@@ -40,15 +40,15 @@ pub fn stat_line(pid: u32) -> Option<String> {
     Some(String::from_utf8_lossy(&bytes[..count]).into_owned())
 }
 
-/// The right to replace the announcement of a container by its pid file. See [`PidFile`].
+/// A lock that allows replacing a container's placeholder with its PID file. See [`PidFile`].
 pub(super) struct Claim<'a> {
     file: &'a PidFile,
-    /// Locked.
+    /// The locked placeholder file.
     _announcement: File,
 }
 
 impl PidFile {
-    /// Locks the announcement. Fails if it was withdrawn.
+    /// Locks the placeholder file. Fails if the placeholder was deleted.
     pub(super) fn claim(&self) -> Result<Claim<'_>, String> {
         let lock = || {
             let file = File::open(&self.path)?;
@@ -66,13 +66,13 @@ impl PidFile {
 }
 
 impl Claim<'_> {
-    /// Writes the file for this process, `me`, and releases the lock. The announcement is kept for
-    /// [`write_status`], because creating a file costs more than all else here.
+    /// Writes the PID file for this process, `me`, and releases the lock. The placeholder is reused
+    /// by [`write_status`], because creating a file is the most expensive step here.
     pub(super) fn write(self, me: Process, status_file: Option<&Path>) -> Result<(), String> {
         let PidFile { path, fields } = self.file;
         let (Process { pid, start_ticks }, boot) = (me, boot_id()?);
         let own = format!(r#"{{"pid":{pid},"start_ticks":{start_ticks},"boot_id":"{boot}""#);
-        // The fields are an object: continue it.
+        // The fields are a JSON object, so splice them into this one.
         let others = fields.trim_start_matches('{');
         let comma = if others == "}" { "" } else { "," };
         let status_file = status_file.filter(|file| file.parent() == path.parent());
@@ -105,7 +105,7 @@ pub(super) fn boot_id() -> Result<&'static str, String> {
     Ok(ID.get_or_init(|| id.trim().to_owned()))
 }
 
-/// Stores the exit status. It is of use only to an agent that was restarted meanwhile.
+/// Stores the exit status. It is of use only to an agent that was restarted in the meantime.
 pub(super) fn write_status(path: &Path, status: u8) -> io::Result<()> {
     let fresh = unfinished(path);
     let text = format!("{status}\n");
@@ -122,7 +122,7 @@ pub(super) fn write_status(path: &Path, status: u8) -> io::Result<()> {
 }
 
 /// The name under which a file is written, so that it is never seen half written. It needs no
-/// fsync: after a power cut there is no container left to find.
+/// fsync: after a power failure there is no container left to find.
 fn unfinished(path: &Path) -> PathBuf {
     let mut fresh = OsString::from(path);
     fresh.push(".new");

@@ -1,8 +1,8 @@
 //! Copies a container's output from pipes to its files.
 //!
-//! A program that opens `/dev/stdout` gets a new descriptor for whatever its output is. A file
-//! would be truncated by that, or overwritten from its start, and a pipe is not. The supervisor
-//! does the copying, so that the output does not depend on the agent.
+//! A program that opens `/dev/stdout` reopens whatever its output is. That would truncate a file or
+//! overwrite it from the start, but is harmless with a pipe. The supervisor does the copying, so
+//! that the output does not depend on the agent.
 
 use super::Explain;
 use rustix::buffer::spare_capacity;
@@ -32,9 +32,9 @@ struct Stream {
 }
 
 impl Relay {
-    /// Replaces this process' output and error output by pipes, if they are regular files.
+    /// Replaces this process's output and stderr by pipes, if they are regular files.
     pub(super) fn start() -> Result<Relay, String> {
-        let what = "make a pipe for the output";
+        let what = "create a pipe for the output";
         let output = Stream::replace(stdout(), dup2_stdout).cannot(what)?;
         let errors = Stream::replace(stderr(), dup2_stderr).cannot(what)?;
         Ok(Relay {
@@ -81,7 +81,7 @@ impl Stream {
         let (pipe, writing) = pipe_with(PipeFlags::CLOEXEC)?;
         fcntl_setfl(&pipe, OFlags::NONBLOCK)?;
         // A program may change its user before it opens /dev/stdout. The only path to a pipe leads
-        // through /proc, where the kernel closes a process' files to other users.
+        // through /proc, where the kernel closes a process's files to other users.
         fchmod(&pipe, Mode::from_raw_mode(0o666))?;
         install(writing)?;
         Ok(Some(Stream { pipe, file }))
@@ -95,7 +95,7 @@ impl Stream {
             Err(Errno::AGAIN | Errno::INTR) => Some(0),
             Ok(0) | Err(_) => None,
             Ok(bytes) => {
-                // On a full disk the output is dropped. Waiting for room would block the program.
+                // On a full disk, drop the output. Waiting for space would block the program.
                 let _ = (&self.file).write_all(buffer);
                 Some(bytes)
             }

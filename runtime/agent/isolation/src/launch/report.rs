@@ -27,8 +27,8 @@ pub struct Report {
 /// A container whose program was started.
 #[derive(Debug)]
 pub struct Started {
-    /// The master end of the program's terminal, if the record asks for one. Bytes written to it
-    /// are typed, bytes read from it are shown.
+    /// The master end of the program's terminal, if the spec asks for one. Bytes written to it are
+    /// typed, bytes read from it are shown.
     pub terminal: Option<OwnedFd>,
 }
 
@@ -44,7 +44,7 @@ impl Report {
     /// Blocks until the program was started. Returns at once after [`Report::set_nonblocking`].
     ///
     /// # Errors
-    /// Says why it was not started.
+    /// The error explains why it was not started.
     pub fn wait(mut self) -> Result<Started, Error> {
         match self.advance() {
             Some(result) => result,
@@ -99,8 +99,8 @@ impl AsFd for Report {
     }
 }
 
-/// Reports an error. If the agent is gone, the error goes to the program's error output. An empty
-/// one was reported by another stage.
+/// Reports an error. If the agent is gone, the error goes to the program's stderr. An empty one was
+/// reported by another stage.
 pub(super) fn fail(report: Option<&OwnedFd>, error: &str) {
     if error.is_empty() {
         return;

@@ -1,4 +1,4 @@
-//! What the helper processes of a launch work with, and how the next one is started.
+//! The state of a launch's helper processes, and how each one starts the next.
 
 use super::relay::Relay;
 use super::{Explain, NOT_STARTED, report};
@@ -26,7 +26,7 @@ use std::os::unix::net::UnixStream;
 
 /// A process that takes part in a launch, see the [parent module](super).
 pub(super) struct Role {
-    /// Distinguishes it in lists of processes.
+    /// The process name, as shown by `ps`.
     pub(super) name: &'static CStr,
     /// Does its work. Returns the exit status of the process.
     pub(super) run: fn(&mut Stage) -> Result<u8, String>,
@@ -43,13 +43,14 @@ pub(super) struct Stage {
     pub(super) agent_pid: u32,
     /// The container's supervisor, with its pid on the host.
     pub(super) supervisor: Process,
-    /// The record. It is never freed: each process would have to copy the pages that it is in.
+    /// The container's spec. It is never freed, because that would make each forked process copy
+    /// its pages.
     pub(super) spec: &'static ContainerSpec,
     /// The process whose container is joined.
     pub(super) target: Option<OwnedFd>,
     /// The output that this process copies. Only the supervisor has any.
     pub(super) relay: Relay,
-    /// `None` as soon as the program was started, or is another stage's task.
+    /// `None` once the program has started, or another stage has taken over.
     files: Option<Files>,
 }
 
@@ -57,13 +58,13 @@ pub(super) struct Stage {
 struct Files {
     /// The program's standard input.
     stdin: OwnedFd,
-    /// Where errors are reported. The agent takes the program for started when all copies of this
-    /// file are closed.
+    /// The socket for reporting errors. The agent considers the program started once all copies are
+    /// closed.
     report: OwnedFd,
 }
 
 impl Stage {
-    /// Receives what the agent has sent to this process' standard input. `None` if the agent has
+    /// Receives what the agent has sent to this process's standard input. `None` if the agent has
     /// given up the launch, or has ended. `me` is this process, if it was read already.
     pub(super) fn receive(me: Option<Process>) -> Result<Option<Stage>, String> {
         let mut pid = [0; 4];
@@ -118,7 +119,7 @@ impl Stage {
 
     /// Starts a process for the next stage. Returns its pid and the connection to it.
     pub(super) fn start(&mut self, role: &Role) -> Result<(Pid, UnixStream), String> {
-        let (ours, theirs) = UnixStream::pair().cannot("make a socket")?;
+        let (ours, theirs) = UnixStream::pair().cannot("create a socket")?;
         if let Some(pid) = fork(Parent::This)? {
             return Ok((pid, ours));
         }
@@ -143,7 +144,8 @@ impl Stage {
     /// process changes its privileges.
     pub(super) fn end_with_parent(&self) -> Result<(), String> {
         set_parent_process_death_signal(Some(Signal::KILL)).cannot("watch the parent process")?;
-        // It may have ended before. Its pid does not tell: it is 0 in a new pid namespace.
+        // The parent may already have exited. Check the socket, because the parent's PID is 0 in a
+        // new PID namespace.
         let mut line = [PollFd::new(&self.line, PollFlags::empty())];
         let now = Timespec {
             tv_sec: 0,
@@ -151,7 +153,7 @@ impl Stage {
         };
         poll(&mut line, Some(&now)).cannot("watch the parent process")?;
         match line[0].revents().contains(PollFlags::HUP) {
-            // The agent finds that its child has ended.
+            // No message is needed: the agent notices that its child has exited.
             true => Err(String::new()),
             false => Ok(()),
         }
@@ -162,7 +164,7 @@ impl Stage {
     pub(super) fn release_files(&mut self) -> Result<(), String> {
         self.files = None;
         self.target = None;
-        // Another working directory could not be unmounted while the container runs.
+        // Any other working directory could not be unmounted while the container runs.
         set_current_dir("/").cannot("leave the working directory")?;
         // The input was replaced when this process started.
         dup2_stdout(stdin()).cannot("close the output")?;
@@ -187,7 +189,7 @@ pub(super) enum Parent {
     Same,
 }
 
-/// Copies this process. Returns the pid of the copy, and `None` in the copy.
+/// Forks this process. Returns the child's PID in the parent, and `None` in the child.
 pub(super) fn fork(parent: Parent) -> Result<Option<Pid>, String> {
     let flags = match parent {
         Parent::This => libc::SIGCHLD,
@@ -204,7 +206,7 @@ pub(super) fn fork(parent: Parent) -> Result<Option<Pid>, String> {
     Ok(i32::try_from(pid).ok().and_then(Pid::from_raw))
 }
 
-/// Ends this process without the clean-up of its libraries, which has nothing to do in a helper.
+/// Exits without running library cleanup, which a helper does not need.
 pub(super) fn end(status: u8) -> ! {
     // SAFETY: the call has no preconditions.
     #[allow(unsafe_code)]

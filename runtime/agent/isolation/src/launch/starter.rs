@@ -1,4 +1,4 @@
-//! The last stage: becomes the program.
+//! The last stage, which executes the program.
 
 use super::mounts::{self, Tree};
 use super::program::{Order, set_limits};
@@ -29,7 +29,7 @@ pub(super) const ROLE: Role = Role {
 /// The stack of a starter that shares the memory of the init. Only used pages take memory.
 const STACK_BYTES: usize = 256 << 10;
 
-/// Becomes the container's program. Returns only if that fails.
+/// Executes the container's program. Returns only on failure.
 fn run(stage: &mut Stage) -> Result<u8, String> {
     let spec = stage.spec;
     set_oom_score(spec)?;
@@ -42,7 +42,7 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
         join::enter(target, spec.id_map.is_some())?;
     } else if let Some(map) = spec.id_map {
         privileges::become_owner(map, stage.supervisor.pid)?;
-        unshare(CloneFlags::CLONE_NEWUSER).cannot("make a user namespace")?;
+        unshare(CloneFlags::CLONE_NEWUSER).cannot("create a user namespace")?;
     }
     // Now the ids can be mapped, and the root file system be replaced.
     let files = Vec::from_iter(proc.as_ref().map(AsFd::as_fd));
@@ -59,8 +59,7 @@ fn become_program(
     terminal: Option<OwnedFd>,
 ) -> Result<u8, String> {
     let spec = stage.spec;
-    // A container has a session of its own. On the host, the agent finds the program by its
-    // session.
+    // A container has its own session. On the host, the agent finds the program by its session.
     let has_pids = spec.join.is_some() || spec.namespaces.pid != Namespace::Shared;
     if terminal.is_some() || has_pids {
         setsid().cannot("start a session")?;
@@ -87,7 +86,7 @@ fn become_program(
     if let Some(filter) = &spec.seccomp {
         filter.install()?;
     }
-    // A signal that arrived meanwhile takes effect now.
+    // A signal that arrived in the meantime takes effect now.
     SigSet::empty()
         .thread_set_mask()
         .cannot("receive signals")?;
@@ -102,8 +101,8 @@ fn set_oom_score(spec: &ContainerSpec) -> Result<(), String> {
     written.cannot(format_args!("set oom_score_adj to {score}"))
 }
 
-/// Whether the init can use [`start_sharing_memory`]. It cannot if it must work with a starter that
-/// runs, on ids or a terminal, or if a starter could outlive it.
+/// Whether the init can use [`start_sharing_memory`]. It cannot if it must interact with the
+/// running starter, to map IDs or set up a terminal, or if the starter could outlive it.
 pub(super) fn prepare_to_share_memory(spec: &ContainerSpec) -> bool {
     let is_plain = spec.root.is_none() && spec.terminal.is_none();
     // The kernel lets no process trace one that has more capabilities. So the starter keeps them
@@ -111,8 +110,9 @@ pub(super) fn prepare_to_share_memory(spec: &ContainerSpec) -> bool {
     is_plain && spec.namespaces.pid == Namespace::New && set_keep_capabilities(true).is_ok()
 }
 
-/// Starts a starter that uses the memory of this process, which waits until the starter has become
-/// the program or has ended. A copy of the memory would cost more than all that the starter does.
+/// Starts a starter that shares this process's memory, as with `vfork`. This process waits until
+/// the starter has executed the program or exited. Copying the memory would cost more than all the
+/// starter's work.
 pub(super) fn start_sharing_memory(
     stage: &Stage,
     account: Option<&Account>,
@@ -132,7 +132,7 @@ pub(super) fn start_sharing_memory(
     });
     // For a script without `#!`, the C library copies the list of arguments to the stack.
     let bytes = STACK_BYTES + size_of::<usize>() * spec.program.arguments.len();
-    // To free the few pages that are used, the kernel would have to interrupt other CPUs.
+    // Leak the stack: freeing its few used pages would make the kernel interrupt other CPUs.
     let stack = vec![0; bytes].leak();
     let flags = CloneFlags::CLONE_VM | CloneFlags::CLONE_VFORK;
     // SAFETY: this process has a single thread, which waits, so only one of the two uses the memory
@@ -184,7 +184,7 @@ fn wait(stage: &Stage) -> Result<(Order, Option<OwnedFd>), String> {
     Ok((order, files.into_iter().next()))
 }
 
-/// The process that makes the container has ended. If it could not be made, it has reported why.
+/// The process that makes the container has exited. If it could not be made, it has reported why.
 fn parent_is_gone(_: Error) -> String {
     String::new()
 }
@@ -225,6 +225,6 @@ fn describe(error: &Error, spec: &ContainerSpec) -> String {
         ErrorKind::NotFound if path.contains('/') => " (or the interpreter that it names)",
         _ => "",
     };
-    // Recordings hide the word after "cannot run".
+    // The recorder redacts the word after "cannot run".
     format!("cannot run {path}{hint}: {error}")
 }

@@ -23,7 +23,8 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
     let signals = Signals::catch()?;
     let spec = stage.spec;
     enter(stage)?;
-    // Other programs, such as those that fetch files, must see the errors of their own writes.
+    // Relay only the output of containers. Other programs, such as fetchers, must see their own
+    // write errors.
     if spec.pid_file.is_some() {
         stage.relay = Relay::start()?;
     }
@@ -33,7 +34,7 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
     let relay = &mut stage.relay;
     let status = match &child {
         Child::Init(pid, _line) => signals.attend(*pid, relay, |signal| {
-            // It may have ended already.
+            // The process may already have exited.
             let _ = kill_process(*pid, signal);
         }),
         Child::Program(running) if is_container => {
@@ -58,8 +59,8 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
 fn enter(stage: &Stage) -> Result<(), String> {
     let spec = stage.spec;
     let claim = spec.pid_file.as_ref().map(PidFile::claim).transpose()?;
-    // Check this after the claim: the file that was claimed is then this agent's, and not that of
-    // a later agent that starts the same container again.
+    // Check the parent after locking the placeholder. That proves the placeholder is this agent's,
+    // and not that of a later agent starting the same container.
     let parent = getppid().map_or(0, |pid| pid.as_raw_nonzero().get().unsigned_abs());
     if parent != stage.agent_pid {
         return Err(String::from(
@@ -74,15 +75,16 @@ fn enter(stage: &Stage) -> Result<(), String> {
         let entered = file.and_then(|mut file| file.write_all(b"0"));
         entered.cannot(format_args!("enter the group of {}", group.display()))?;
     }
-    // Without a pid namespace, the program's orphans must not become the agent's children.
+    // Become a subreaper. Without a PID namespace, the program's orphans would otherwise become the
+    // agent's children.
     set_child_subreaper(Some(Pid::INIT)).cannot("adopt orphans")?;
     let status_file = spec.status_file.as_deref();
     claim.map_or(Ok(()), |claim| claim.write(stage.supervisor, status_file))
 }
 
-/// What this process attends.
+/// The child that this process supervises.
 enum Child {
-    /// A container with namespaces of its own. Its init ends when the line breaks.
+    /// A container with its own namespaces. Its init exits when the socket closes.
     Init(Pid, UnixStream),
     /// A program on the host, or in another container.
     Program(Running),

@@ -1,4 +1,4 @@
-//! Finds out what this host allows.
+//! Probes which isolation features this host supports.
 
 use super::Error;
 use super::Explain;
@@ -40,22 +40,22 @@ pub struct ImagePlaces {
     pub written: PathBuf,
 }
 
-/// A part of the isolation of containers.
+/// An isolation feature that a host may or may not support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
     /// Switching users. Containers of an ordinary user are plain processes.
     Users,
-    /// Own mounts, and with them volumes.
+    /// Mount namespaces, required for volumes.
     Mounts,
-    /// Own process ids, and a certain end for all processes of a container.
+    /// PID namespaces, which also guarantee that all processes of a container are killed.
     Pids,
-    /// Own shared memory.
+    /// IPC namespaces, for private shared memory.
     Ipc,
-    /// Own host names.
+    /// UTS namespaces, for private hostnames.
     HostNames,
-    /// Own network interfaces.
+    /// Network namespaces.
     Networks,
-    /// Images.
+    /// overlayfs, required for images.
     Overlay,
     /// Images in which root is an ordinary user of the host.
     IdMaps,
@@ -63,7 +63,7 @@ pub enum Part {
     Seccomp,
 }
 
-/// What this host allows.
+/// The isolation features that this host supports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Support {
     /// Why a part is missing.
@@ -74,7 +74,7 @@ impl Support {
     /// Whether the host has this part.
     ///
     /// # Errors
-    /// Says why it is missing.
+    /// The error explains why it is missing.
     pub fn of(&self, part: Part) -> Result<(), Error> {
         match self.missing.get(&part) {
             Some(reason) => Err(Error::Unsupported {
@@ -93,9 +93,9 @@ impl Support {
     }
 }
 
-/// Finds out what this host allows this process. It tries each part, because the version of a
-/// kernel does not tell what it has. `ids` are those of the users of images. Changes nothing, and
-/// blocks for some milliseconds.
+/// Probes which isolation features this process can use. Each one is tried, because the kernel
+/// version is not a reliable guide. `ids` is the ID map for images. Changes nothing, and blocks for
+/// a few milliseconds.
 #[must_use]
 pub fn host_support(places: ImagePlaces, ids: IdMap) -> Support {
     // Namespaces belong to a thread. They disappear with it.
@@ -164,7 +164,7 @@ fn can_switch_users() -> Result<(), String> {
     }
 }
 
-/// The directory, or the innermost one around it that exists.
+/// The directory, or the innermost parent that exists.
 #[must_use]
 pub fn nearest_directory(directory: &Path) -> PathBuf {
     let directory = absolute(directory).unwrap_or_default();
@@ -172,7 +172,7 @@ pub fn nearest_directory(directory: &Path) -> PathBuf {
     found.unwrap_or(Path::new("/")).to_owned()
 }
 
-/// The calling thread must have a mount namespace of its own.
+/// The calling thread must have its own mount namespace.
 fn can_mount_images(places: &ImagePlaces) -> Result<(), String> {
     // The mounts below must not appear on the host.
     let flags = MountPropagationFlags::PRIVATE | MountPropagationFlags::REC;
@@ -191,7 +191,8 @@ fn can_mount_images(places: &ImagePlaces) -> Result<(), String> {
     try_layer(&layers, None)
 }
 
-/// `flag` is the one that moves the directory.
+/// Checks that the directory's file system can hold image files. `flag` is the option that
+/// relocates the directory.
 fn check_file_system(directory: &Path, flag: &str) -> Result<(), String> {
     let path = directory.display();
     let kind = statfs(directory).cannot(format_args!("examine {path}"))?;
@@ -212,7 +213,7 @@ fn can_make_user_namespace(ids: IdMap) -> Result<OwnedFd, String> {
         return Err(format!("user namespaces are turned off: {LIMIT} is 0"));
     }
     can_switch_users()?;
-    user_namespace(ids).cannot("make a user namespace")
+    user_namespace(ids).cannot("create a user namespace")
 }
 
 /// Call this after [`can_mount_images`].
@@ -257,7 +258,7 @@ fn user_namespace(IdMap { first, count }: IdMap) -> io::Result<OwnedFd> {
     let namespace = open();
     // Do not rely on closing the socket: the child of another thread may have a copy of it.
     let _ = ours.shutdown(Shutdown::Both);
-    // The agent's reaper may be faster.
+    // Ignore errors: the agent's reaper may have reaped the child first.
     let _ = waitpid(child, None);
     namespace.map(OwnedFd::from)
 }

@@ -20,7 +20,7 @@ pub(super) struct Terminal {
 }
 
 impl Terminal {
-    /// Makes a terminal that the programs of a container can find in their `/dev/pts`.
+    /// Creates a terminal that the programs of a container can find in their `/dev/pts`.
     pub(super) fn open(
         tree: &Tree,
         size: TerminalSize,
@@ -62,10 +62,10 @@ fn open_master(tree: &Tree) -> Result<OwnedFd, String> {
     }
 }
 
-/// Changes the size of a terminal. Its programs are told by `SIGWINCH`.
+/// Resizes a terminal. Its programs receive `SIGWINCH`.
 ///
 /// # Errors
-/// When the file is no terminal.
+/// If the file is not a terminal.
 pub fn resize(terminal: impl AsFd, size: TerminalSize) -> io::Result<()> {
     let size = Winsize {
         ws_row: size.rows,
@@ -80,7 +80,7 @@ pub fn resize(terminal: impl AsFd, size: TerminalSize) -> io::Result<()> {
 /// the process that [`first_process`](super::first_process) returns.
 ///
 /// # Errors
-/// When the container has ended, or has no terminal.
+/// When the container has exited, or has no terminal.
 pub fn terminal_of(holder: Process) -> io::Result<OwnedFd> {
     let pid = i32::try_from(holder.pid)
         .ok()

@@ -1,4 +1,4 @@
-//! Runs the plugins of a network one after the other.
+//! Runs the plugins of a network in sequence.
 
 use super::attached::addresses;
 use super::config::{MESOS, NetworkConfig, is_name};
@@ -23,7 +23,7 @@ const WITHOUT_PORTS: [&str; 8] = [
     "loopback",
 ];
 
-/// A container's place in one network, as it is stored until the container has left.
+/// A container's attachment to one network, stored until it is detached.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Joined {
     pub config: NetworkConfig,
@@ -150,8 +150,8 @@ impl Joined {
         Ok(())
     }
 
-    /// The plugin `portmap` 1.1 also looks for IPv6 rules of containers without such an address. It
-    /// has found the other rules then.
+    /// The `portmap` plugin 1.1 also checks for IPv6 rules of containers that have no IPv6 address.
+    /// If it fails there, it has already found the other rules.
     fn is_false_alarm(&self, error: &str) -> bool {
         let result = self.result.as_ref().map(addresses).unwrap_or_default();
         error.contains("could not check ipv6 dnat") && result.iter().all(IpAddr::is_ipv4)
@@ -165,7 +165,7 @@ impl Joined {
             config.insert(String::from("cniVersion"), Value::from(version.clone()));
         }
         if self.has_version(1, 0) {
-            // Since then, this field is only for the caller of the plugin.
+            // From this CNI version on, the field is meant only for the plugin's caller.
             config.remove("capabilities");
         }
         if maps_ports(plugin) && !self.request.port_mappings.is_empty() {

@@ -17,11 +17,12 @@ const VERSIONS: [&str; 7] = [
 /// Where Mesos passes the request of a container. A configuration file may not set it.
 pub const MESOS: &str = "org.apache.mesos";
 
-/// A larger file is no configuration.
+/// Larger files are rejected as configurations.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// The network that users of Docker expect. The operator can replace it by a file with this name.
-/// Its addresses are used neither by Docker nor by Podman. Plugins from 0.8 on have this version.
+/// The default `bridge` network, which Docker users expect. The operator can override it with a
+/// file that defines the same name. Its subnet is not used by Docker or Podman. Plugins support
+/// this CNI version from 0.8 on.
 const BRIDGE: &str = r#"{ "cniVersion": "0.4.0", "name": "bridge", "plugins": [
     { "type": "bridge", "bridge": "tepui0", "isGateway": true, "ipMasq": true, "hairpinMode": true,
       "ipam": { "type": "host-local", "ranges": [[{ "subnet": "10.249.0.0/16" }]],
@@ -30,7 +31,7 @@ const BRIDGE: &str = r#"{ "cniVersion": "0.4.0", "name": "bridge", "plugins": [
     { "type": "firewall" }
 ] }"#;
 
-/// A network and the plugins that attach containers to it, in their order.
+/// A network and the plugins that attach containers to it, in order.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct NetworkConfig {
     pub name: String,
@@ -41,7 +42,7 @@ pub struct NetworkConfig {
     pub offered: Vec<&'static str>,
     /// Whether the plugins cannot check a container.
     pub is_check_disabled: bool,
-    /// Each with at least a `type`.
+    /// The plugins' configurations, each with at least a `type`.
     pub plugins: Vec<Map<String, Value>>,
     pub file: PathBuf,
 }
@@ -57,7 +58,7 @@ impl Configurations {
     /// The networks of a directory, and the one that always exists.
     pub fn read(directory: &Path) -> Configurations {
         let mut found = Configurations::of_files(directory);
-        let bridge = parse(BRIDGE, Path::new("the agent")).expect("a constant that reads");
+        let bridge = parse(BRIDGE, Path::new("the agent")).expect("the constant is valid");
         found.networks.entry(bridge.name.clone()).or_insert(bridge);
         found
     }
@@ -138,7 +139,7 @@ fn parse(text: &str, file: &Path) -> Result<NetworkConfig, String> {
     };
     let offered = offered(fields.remove("cniVersions"), version.as_deref())?;
     let version = version.or_else(|| offered.first().map(ToString::to_string));
-    // Version 0.4 describes it as a text.
+    // CNI version 0.4 defines this field as a string.
     let is_check_disabled = fields
         .get("disableCheck")
         .is_some_and(|value| value == true || value == "true");
@@ -239,7 +240,7 @@ mod tests {
             (r#"{"name": "a"}"#, "the 'type' of a plugin is missing"),
             (
                 r#"{"name": "a", "type": "../sh"}"#,
-                r#"invalid 'type' "../sh" of a plug-in"#,
+                r#"invalid 'type' "../sh" of a plugin"#,
             ),
             (
                 r#"{"name": "a", "plugins": []}"#,

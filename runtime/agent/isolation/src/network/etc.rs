@@ -5,8 +5,8 @@ use super::attached::{Attached, Dns, Interface};
 use std::fs;
 use std::net::IpAddr;
 
-/// The host's name servers. Where the first file only names a local cache, which a container cannot
-/// reach, one of the others has the servers behind it.
+/// The host's resolver files. If the first lists only a local cache, which a container cannot
+/// reach, one of the others lists the upstream servers.
 const RESOLVERS: [&str; 4] = [
     "/etc/resolv.conf",
     "/run/systemd/resolve/resolv.conf",
@@ -140,7 +140,7 @@ fn server_in(line: &str) -> Option<&str> {
 fn without_local(text: &str, has_ipv6: bool) -> String {
     let is_reachable = |server: &str| match server.parse().map(|ip: IpAddr| ip.to_canonical()) {
         Ok(ip) => !ip.is_loopback() && !ip.is_unspecified() && (has_ipv6 || ip.is_ipv4()),
-        // Such as `fe80::1%eth0`, which names an interface of the host.
+        // For example `fe80::1%eth0`, which refers to an interface of the host.
         Err(_) => false,
     };
     let kept = text

@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use std::process::Command;
 use std::time::Duration;
 
-/// Other programs may hold the lock of the rules for a while.
+/// The timeout for iptables commands. Other programs may hold the xtables lock for a while.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The chains that all containers share.

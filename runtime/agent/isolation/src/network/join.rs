@@ -11,7 +11,7 @@ pub struct Join {
     /// Ports of the host that lead to the container.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub port_mappings: Vec<PortMapping>,
-    /// For plugins that use them.
+    /// Labels to pass to the plugins.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub labels: Vec<Label>,
 }

@@ -1,30 +1,30 @@
-//! Switches on the loopback interface of a new network namespace.
+//! Brings up the loopback interface of a new network namespace.
 
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType};
 use rustix::net::{recv, send, socket_with};
 use std::io;
 
-/// The length of a message's header, and of this whole message.
+/// The lengths of the netlink header and of the whole message.
 const HEADER_BYTES: u32 = 16;
 const MESSAGE_BYTES: u32 = 32;
 
-/// "Change an interface", as a request that the kernel confirms.
+/// `RTM_NEWLINK`, which changes an interface, and the flags that request an acknowledgement.
 const NEW_LINK: u16 = 16;
 const REQUEST_WITH_ANSWER: u16 = 0x1 | 0x4;
 
 /// The kernel always gives the loopback interface this number.
 const LOOPBACK: u32 = 1;
 
-/// The flag of an interface that is on.
+/// `IFF_UP`: the interface is up.
 const UP: u32 = 1;
 
-/// Switches on the loopback interface in the network namespace of this thread.
+/// Brings up the loopback interface in this thread's network namespace.
 ///
 /// # Errors
-/// When the kernel refuses.
+/// If the kernel rejects the request.
 pub fn up() -> io::Result<()> {
     let flags = SocketFlags::CLOEXEC;
-    // The default protocol is the one for interfaces and routes.
+    // The default netlink protocol, `NETLINK_ROUTE`, manages interfaces and routes.
     let kernel = socket_with(AddressFamily::NETLINK, SocketType::RAW, flags, None)?;
     send(&kernel, &request(), SendFlags::empty())?;
     let mut answer = [0; 1_024];
@@ -37,7 +37,7 @@ fn request() -> Vec<u8> {
     message.extend(MESSAGE_BYTES.to_ne_bytes());
     message.extend(NEW_LINK.to_ne_bytes());
     message.extend(REQUEST_WITH_ANSWER.to_ne_bytes());
-    // The number of the message, and of the sender: the kernel.
+    // The sequence number and the port ID, both zero.
     message.extend([0; 8]);
     // Any address family and type.
     message.extend([0; 4]);
@@ -48,7 +48,7 @@ fn request() -> Vec<u8> {
     message
 }
 
-/// The answer is a header and the negative number of an error, or 0.
+/// Parses the kernel's reply: a header, followed by a negative errno or 0.
 fn result(answer: &[u8]) -> io::Result<()> {
     let number = answer
         .get(HEADER_BYTES as usize..)

@@ -1,4 +1,4 @@
-//! Network namespaces that exist without a process in them, because a file refers to them.
+//! Persistent network namespaces, which a bind mount keeps alive without any process.
 
 use super::loopback;
 use nix::sched::{CloneFlags, setns, unshare};
@@ -9,17 +9,16 @@ use std::io;
 use std::path::Path;
 use std::thread;
 
-/// The file system of files that refer to a namespace.
+/// The magic number of nsfs, the file system of namespace files.
 const NAMESPACE_FS: u64 = 0x6e73_6673;
 
-/// A file can refer to several namespaces in layers, if an agent died at the wrong moment.
+/// Several namespaces can be mounted on the same file, if an agent died at the wrong moment.
 const LAYERS_MAX: usize = 8;
 
-/// Creates a namespace whose only interface is the loopback interface, and lets the file `path`
-/// refer to it.
+/// Creates a namespace with only a loopback interface, and bind-mounts it at `path`.
 ///
 /// # Errors
-/// When the file exists, or the kernel refuses.
+/// If the file exists, or a system call fails.
 pub(crate) fn create(path: &Path) -> Result<(), String> {
     let created = File::create_new(path).and_then(|_| {
         let made = in_thread(|| {
@@ -42,15 +41,15 @@ pub(crate) fn create(path: &Path) -> Result<(), String> {
     })
 }
 
-/// Whether the file refers to a namespace. After a reboot it does not any more.
+/// Whether a namespace is mounted at `path`. The mount does not survive a reboot.
 pub fn exists(path: &Path) -> bool {
     rustix::fs::statfs(path).is_ok_and(|found| u64::try_from(found.f_type) == Ok(NAMESPACE_FS))
 }
 
-/// Removes the file. The namespace ends with its last process. A missing file is no error.
+/// Removes the namespace file, if it exists. The namespace disappears when its last process exits.
 ///
 /// # Errors
-/// When the kernel refuses.
+/// If a system call fails.
 pub fn remove(path: &Path) -> io::Result<()> {
     for _ in 0..LAYERS_MAX {
         if !exists(path) {
@@ -77,7 +76,7 @@ pub fn within<T: Send>(path: &Path, work: impl FnOnce() -> T + Send) -> io::Resu
     })
 }
 
-/// Each thread has its own network namespace, and this one's must not change.
+/// Runs `work` on a new thread, so that the caller's network namespace does not change.
 fn in_thread<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
     thread::scope(|scope| {
         let thread = thread::Builder::new().spawn_scoped(scope, work)?;

@@ -1,4 +1,4 @@
-//! Attaches containers to networks and detaches them, also those of an agent that died.
+//! Attaches containers to networks and detaches them, including those left by a crashed agent.
 
 use super::Error;
 use super::attached::{Attached, Interface};
@@ -23,23 +23,23 @@ const NAMESPACE: &str = "ns";
 /// The record's file in a container's directory.
 const RECORD: &str = "record.json";
 
-/// The file that is in a container's directory while plugins attach it.
+/// A marker file that exists in a container's directory while plugins attach the container.
 const ATTACHING: &str = "attaching";
 
-/// The file that is in a container's directory while plugins detach it.
+/// A marker file that exists in a container's directory while plugins detach the container.
 const DETACHING: &str = "detaching";
 
-/// Where the parts of networks are.
+/// The directories and the timeout for CNI networking.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Settings {
     /// The directory with the configuration files of networks, `--network_cni_config_dir`.
     pub config_dir: PathBuf,
     /// The directories with plugins, `--network_cni_plugins_dir`.
     pub plugins_dirs: Vec<PathBuf>,
-    /// The directory for the state of containers. It must be on disk: addresses that containers had
-    /// before a reboot can only be released with it.
+    /// The directory for the containers' network state. It must survive a reboot, because the state
+    /// is required to release the addresses that were allocated before.
     pub state_dir: PathBuf,
-    /// How long one plugin may take. Then it is killed.
+    /// How long a plugin may run before it is killed.
     pub plugin_timeout: Duration,
 }
 
@@ -48,7 +48,7 @@ pub struct Settings {
 pub struct Networks {
     settings: Settings,
     children: Arc<dyn Children>,
-    /// Containers that are being detached. Plugins must not do so twice at the same time.
+    /// The containers that are being detached. Only one thread at a time may detach a container.
     detaching: Arc<(Mutex<BTreeSet<String>>, Condvar)>,
 }
 
@@ -74,10 +74,10 @@ impl Detaching {
         }
     }
 
-    /// Calls the plugins. Blocks for as long as they need.
+    /// Calls the plugins to detach the container, and blocks until they exit.
     ///
     /// # Errors
-    /// As [`Networks::detach`].
+    /// See [`Networks::detach`].
     pub fn finish(self) -> Result<(), Error> {
         self.networks.detach_now(&self.container)
     }
@@ -93,7 +93,7 @@ impl Drop for Detaching {
 }
 
 impl Networks {
-    /// Reads and writes nothing yet.
+    /// Creates the network manager, without accessing the disk.
     #[must_use]
     pub fn new(settings: Settings, children: Arc<dyn Children>) -> Networks {
         Networks {
@@ -103,7 +103,7 @@ impl Networks {
         }
     }
 
-    /// Where the parts of networks are.
+    /// The directories and the timeout for CNI networking.
     #[must_use]
     pub fn settings(&self) -> &Settings {
         &self.settings
@@ -131,10 +131,10 @@ impl Networks {
             self.join(container, &directory, joined)
                 .map_err(Error::Attach)
         });
-        // If the file stays, it only costs a search for plugins.
+        // A leftover marker only causes an unnecessary search for running plugins.
         let _ = fs::remove_file(directory.join(ATTACHING));
         if attached.is_err() {
-            // The first error tells more. If this fails too, the next agent repeats it.
+            // Report the original error. If this cleanup fails too, the next agent retries it.
             let _ = self.detach(container);
         }
         attached
@@ -218,10 +218,10 @@ impl Networks {
         Ok(Some(attached(namespace, &record)))
     }
 
-    /// Lets the plugins check that a container is still attached as it was.
+    /// Runs the plugins' `CHECK` command to verify a container's networks.
     ///
     /// # Errors
-    /// When it is not, for example because its firewall rules were removed.
+    /// If the setup has changed, for example because firewall rules were removed.
     pub fn check(&self, container: &str) -> Result<(), Error> {
         let directory = self.directory(container)?;
         let namespace = directory.join(NAMESPACE);
@@ -242,10 +242,11 @@ impl Networks {
     }
 
     /// Detaches a container from all its networks and removes its namespace. Call this after all
-    /// its processes have ended. May be repeated; a container without networks is no error.
+    /// its processes have exited. The call is idempotent, and succeeds for a container without
+    /// networks.
     ///
     /// # Errors
-    /// When a plugin fails. The container's record then remains, so that the call can be repeated.
+    /// If a plugin fails. The container's record is then kept, so that the call can be retried.
     pub fn detach(&self, container: &str) -> Result<(), Error> {
         Detaching::begin(self, container).finish()
     }
@@ -265,14 +266,14 @@ impl Networks {
         let namespace = directory.join(NAMESPACE);
         let has_namespace = namespace::exists(&namespace);
         let record = Record::read(&directory.join(RECORD));
-        // Without the namespace, plugins forget the rules for its addresses. Without a valid
-        // record, they cannot be called at all. One that was killed may have removed the addresses,
-        // but not their rules.
+        // Plugins can leave firewall rules behind in three cases: the namespace is gone, the record
+        // is invalid so that they cannot be called, or a plugin was killed after it removed the
+        // addresses.
         let is_incomplete = !has_namespace || record.is_err() || was_interrupted;
         let joined = record.unwrap_or_default().joined;
         let mut errors = Vec::new();
         if is_incomplete || joined.iter().any(|network| !network.published().is_empty()) {
-            // Do this while no other container can get the address.
+            // Remove the rules before the address is released and another container can get it.
             errors.extend(firewall::remove_rules(&*self.children, "filter", container).err());
         }
         for network in joined.iter().rev() {

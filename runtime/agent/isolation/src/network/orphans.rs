@@ -1,5 +1,5 @@
-//! Plugins that go on after the agent that started them has died. What they add after the next
-//! agent has detached their container would stay forever.
+//! Finds CNI plugins that are still running after their agent has died. Anything that such a plugin
+//! adds after the next agent has detached the container would never be removed.
 
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 /// The pause between two searches.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Waits until no plugin works for a container any more. Kills those that do after `timeout`.
+/// Waits until no plugin is running for the container. Kills the remaining ones after `timeout`.
 pub fn wait(container: &str, timeout: Duration) {
     let deadline = Instant::now() + timeout;
     let variable = format!("CNI_CONTAINERID={container}");
@@ -17,7 +17,7 @@ pub fn wait(container: &str, timeout: Duration) {
         thread::sleep(PAUSE);
     }
     for pid in processes_with(&variable) {
-        // It may have ended meanwhile.
+        // The plugin may already have exited.
         let _ = kill_process(pid, Signal::KILL);
     }
 }

@@ -1,4 +1,4 @@
-//! Calls one plugin: a program that gets its task from its environment and standard input.
+//! Calls a CNI plugin: a program that reads its request from the environment and standard input.
 
 use super::program::{Children, run};
 use serde_json::{Map, Value};
@@ -41,10 +41,11 @@ pub struct Target<'a> {
 }
 
 impl Plugins<'_> {
-    /// Runs the plugin of this `type` and returns its answer, which is null unless it has one.
+    /// Runs the plugin that `config` specifies, and returns its JSON result, or null if it prints
+    /// none.
     ///
     /// # Errors
-    /// When the plugin is missing, fails, or does not end in time.
+    /// If the plugin is missing, fails or times out.
     pub(crate) fn call(
         &self,
         action: Action,
@@ -85,7 +86,7 @@ impl Plugins<'_> {
         }
     }
 
-    /// The versions of the interface that a plugin supports. `None` if it does not answer.
+    /// The CNI versions that a plugin supports. `None` if the query fails.
     pub fn versions(&self, kind: &str) -> Option<Vec<String>> {
         let mut command = Command::new(self.find(kind).ok()?);
         command
@@ -151,7 +152,7 @@ pub fn search_path() -> String {
     }
 }
 
-/// The reason in an answer that is an error.
+/// Extracts the message from a plugin's error result.
 fn refusal(answer: &Value) -> Option<String> {
     let code = answer.get("code")?.as_u64()?;
     let cause = match code {

@@ -1,4 +1,4 @@
-//! Runs a program with bounds on its time and on its output.
+//! Runs a program with a timeout and a limit on its output.
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{MemfdFlags, SeekFrom, memfd_create, seek};
@@ -12,14 +12,14 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// The most output that is read. More is an error.
+/// The maximum size of a program's output. Exceeding it is an error.
 const OUTPUT_BYTES_MAX: usize = 1 << 20;
 
-/// How often to look for the program's end while something else holds its output open.
+/// How often to check whether the program has exited while another process holds its output open.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Starts child processes. An agent that reaps all children of its process passes its own starter,
-/// because nothing else may wait for children there.
+/// Spawns child processes. An agent that reaps all its children must supply its own implementation,
+/// because no other code in that process may wait for a child.
 pub trait Children: fmt::Debug + Send + Sync {
     /// Starts a program.
     ///
@@ -31,7 +31,7 @@ pub trait Children: fmt::Debug + Send + Sync {
 /// A running child process.
 #[derive(Debug)]
 pub struct Running {
-    /// Its pid.
+    /// The child's PID.
     pub pid: u32,
     /// Receives its exit status: the exit code, or 128 + signal.
     pub exited: Receiver<i32>,
@@ -58,14 +58,14 @@ impl Children for OwnChildren {
     }
 }
 
-/// What a program that has ended leaves behind.
+/// The exit status and output of a program.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Output {
-    /// Its exit code, or 128 + signal.
+    /// The exit code, or 128 + signal.
     pub status: i32,
-    /// What it wrote to its standard output.
+    /// The program's stdout.
     pub stdout: String,
-    /// What it wrote to its standard error.
+    /// The program's stderr.
     pub stderr: String,
 }
 
@@ -90,7 +90,7 @@ pub(crate) fn run(
         .stderr(stderr_end)
         .process_group(0);
     let running = children.start(&mut command).map_err(failed)?;
-    // The command holds copies of the pipes' ends. They would never close.
+    // `command` holds copies of the pipes' write ends, which would keep the pipes open.
     drop(command);
     let mut streams = [Stream::new(stdout), Stream::new(stderr)];
     match finish(&running, &mut streams, timeout) {
@@ -105,7 +105,7 @@ pub(crate) fn run(
         Err(reason) => {
             let group = i32::try_from(running.pid).ok().and_then(Pid::from_raw);
             if let Some(group) = group {
-                // The programs may have ended meanwhile.
+                // The programs may have exited in the meantime.
                 let _ = kill_process_group(group, Signal::KILL);
             }
             Err(format!("{name} {reason} and was killed"))
@@ -113,12 +113,13 @@ pub(crate) fn run(
     }
 }
 
-/// Reads all output and returns the exit status. An error says what the program did wrong.
+/// Reads all output and returns the exit status. The error describes why the program must be
+/// killed.
 fn finish(running: &Running, streams: &mut [Stream; 2], timeout: Duration) -> Result<i32, String> {
     let deadline = Instant::now() + timeout;
     let late = || format!("did not end within {} s", timeout.as_secs_f64());
     loop {
-        // Look for the end first, so that the output before it is read completely.
+        // Check for the exit before reading, so that all output written before the exit is read.
         let ended = match running.exited.try_recv() {
             Ok(status) => Some(status),
             Err(mpsc::TryRecvError::Empty) => None,
@@ -164,7 +165,8 @@ struct Stream {
 
 impl Stream {
     fn new(pipe: PipeReader) -> Stream {
-        // Without this, a read would wait for a program that holds the pipe open in silence.
+        // Without non-blocking mode, a read would hang on a program that holds the pipe open but
+        // writes nothing.
         let is_open = rustix::io::ioctl_fionbio(&pipe, true).is_ok();
         Stream {
             pipe,
@@ -195,7 +197,8 @@ impl Stream {
     }
 }
 
-/// A file in memory, at its beginning. Unlike a pipe, it takes any input without a reader.
+/// Returns an in-memory file that contains `input`. Unlike a pipe, it holds any amount of data
+/// without a reader.
 fn file_with(input: &str) -> io::Result<File> {
     let mut file = File::from(memfd_create("input", MemfdFlags::CLOEXEC)?);
     file.write_all(input.as_bytes())?;

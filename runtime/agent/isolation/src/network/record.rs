@@ -1,4 +1,4 @@
-//! What is stored about a container's networks, so that they can be undone after a crash.
+//! The stored list of a container's networks, used to detach them after a crash.
 
 use super::chain::Joined;
 use serde::{Deserialize, Serialize};
@@ -27,11 +27,11 @@ impl Record {
         }
     }
 
-    /// Replaces the file as a whole. It survives a power cut, because plugins reserve addresses on
-    /// disk that must be released after it.
+    /// Replaces the file atomically and durably. Plugins reserve addresses on disk, which must be
+    /// released even after a power failure.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// If the write fails.
     pub(crate) fn write(&self, path: &Path) -> Result<(), String> {
         let fresh = path.with_extension("new");
         let written = serde_json::to_vec(self)

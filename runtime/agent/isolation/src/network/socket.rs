@@ -1,4 +1,4 @@
-//! Asks the kernel about the socket at the other end of a TCP connection within this host.
+//! Looks up the client's socket of a local TCP connection, using `sock_diag(7)`.
 
 use rustix::net::netlink::SOCK_DIAG;
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType};
@@ -6,13 +6,12 @@ use rustix::net::{recv, send, socket_with};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
-/// The lengths of a message's header, of the question and of the fixed part of the answer, see
-/// `sock_diag(7)`.
+/// The lengths of the netlink header, the request, and the fixed part of the response.
 const HEADER_BYTES: usize = 16;
 const QUESTION_BYTES: u32 = 72;
 const ANSWER_BYTES: usize = 72;
 
-/// The type of both messages, and the flag of a question.
+/// The message type `SOCK_DIAG_BY_FAMILY`, and the flag that marks a request.
 const BY_FAMILY: u16 = 20;
 const REQUEST: u16 = 1;
 
@@ -22,7 +21,7 @@ const LISTENING: u8 = 10;
 /// The attribute with the id of the cgroup.
 const CGROUP_ID: u16 = 21;
 
-/// The id of the topmost cgroup.
+/// The ID of the root cgroup.
 const TOP_GROUP: u64 = 1;
 
 /// A client's socket.
@@ -30,10 +29,10 @@ const TOP_GROUP: u64 = 1;
 pub struct ClientSocket {
     /// A number that no other socket has until the next boot.
     pub cookie: u64,
-    /// The number in `socket:[..]` among the open files of its processes.
+    /// The inode, as shown in `socket:[..]` under `/proc/PID/fd`.
     pub inode: u32,
-    /// The cgroup (version 2) of the process that opened it. `None` for the topmost one, which some
-    /// kernels also report if they do not track groups.
+    /// The cgroup v2 of the process that opened the socket. `None` for the root cgroup, which some
+    /// kernels also report when they do not track cgroups.
     pub cgroup_id: Option<u64>,
 }
 
@@ -59,11 +58,11 @@ fn question(from: SocketAddr, to: SocketAddr) -> Vec<u8> {
     message.extend(QUESTION_BYTES.to_ne_bytes());
     message.extend(BY_FAMILY.to_ne_bytes());
     message.extend(REQUEST.to_ne_bytes());
-    // The number of the message, and of the sender.
+    // The sequence number and the port ID, both zero.
     message.extend([0; 8]);
     let family = if ips[0].is_ipv4() { 2 } else { 10 };
     message.extend([family, TCP, 0, 0]);
-    // All states.
+    // Match sockets in any TCP state.
     message.extend([0xff; 4]);
     message.extend(from.port().to_be_bytes());
     message.extend(to.port().to_be_bytes());
@@ -87,8 +86,8 @@ fn parse(answer: &[u8]) -> Option<ClientSocket> {
     (u16::from_ne_bytes(at(answer, 4)?) == BY_FAMILY).then_some(())?;
     let found = answer.get(HEADER_BYTES..)?;
     let inode = u32::from_ne_bytes(at(found, 68)?);
-    // Without such a connection, the kernel reports a socket that listens on the client's port. A
-    // client on another host could choose that port, and pass for the listener's process.
+    // If the connection does not exist, the kernel returns a socket that listens on the client's
+    // port instead. A remote client could choose that port to impersonate the listening process.
     if *found.get(1)? == LISTENING || inode == 0 {
         return None;
     }

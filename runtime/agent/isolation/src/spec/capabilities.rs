@@ -1,4 +1,4 @@
-//! Capabilities: the parts of root's power that a program may have.
+//! Linux capabilities of a container's program.
 
 use super::Error;
 use rustix::thread::CapabilitySet;
@@ -9,11 +9,11 @@ use serde::{Deserialize, Serialize};
 pub struct Capabilities {
     effective: u64,
     bounding: u64,
-    /// Whether users other than root have none of them.
+    /// Whether only root gets the capabilities.
     only_root: bool,
 }
 
-/// What Docker leaves to the programs of a container.
+/// Docker's default capabilities.
 const DOCKER: [&str; 14] = [
     "AUDIT_WRITE",
     "CHOWN",
@@ -33,7 +33,7 @@ const DOCKER: [&str; 14] = [
 
 impl Capabilities {
     /// Exactly `effective`, for root too. `bounding` limits what the program may gain through files
-    /// with capabilities of their own; `None` for no more than `effective`. Names are those of
+    /// with their own capabilities; `None` for no more than `effective`. Names are those of
     /// `capabilities(7)`, with or without `CAP_`.
     ///
     /// # Errors
@@ -71,8 +71,9 @@ impl Capabilities {
         }
     }
 
-    /// As [`Capabilities::docker`], for a root that is the host's too. It lacks those that reach
-    /// the host's devices and network, and those that would make files dangerous to the host.
+    /// Like [`Capabilities::docker`], for containers whose root is also root on the host. Omits the
+    /// capabilities that give access to the host's devices and network, or that can create
+    /// dangerous files.
     #[must_use]
     pub fn docker_on_host() -> Capabilities {
         let risky = mask(["MKNOD", "NET_BIND_SERVICE", "NET_RAW", "SETFCAP"]).unwrap_or_default();

@@ -1,14 +1,14 @@
-//! Refuses records whose parts contradict each other, before anything is started.
+//! Rejects contradictory container specs before anything is started.
 
 use super::Error;
 use super::{Bind, ContainerSpec, Mount, Namespace, Secret, Tmpfs};
 use std::path::{Component, Path};
 
 impl ContainerSpec {
-    /// Checks that the parts of the record fit together.
+    /// Checks that the fields of the spec are consistent.
     ///
     /// # Errors
-    /// Names the first part that does not.
+    /// Returns the first inconsistency.
     pub fn check(&self) -> Result<(), Error> {
         if self.program.path.is_empty() {
             return Err(Error::NoProgram);
@@ -58,7 +58,7 @@ impl ContainerSpec {
         self.namespaces.ipc == Namespace::New
     }
 
-    /// Whether the container has mounts of its own. A pid namespace needs its own `/proc`.
+    /// Whether the container has its own mounts. A pid namespace needs its own `/proc`.
     pub(crate) fn has_own_mounts(&self) -> bool {
         self.root.is_some()
             || !self.mounts.is_empty()

@@ -1,4 +1,4 @@
-//! Docker's profiles for system calls: its JSON format, and a default as strict as Docker's.
+//! Seccomp profiles in Docker's JSON format, and a default profile as strict as Docker's.
 
 use super::Error;
 use super::capabilities::{Capabilities, mask};
@@ -25,7 +25,7 @@ pub struct DockerProfile {
     syscalls: Option<Vec<Calls>>,
 }
 
-/// The other kinds of programs that may run on the hosts of one architecture.
+/// A host architecture and the sub-architectures whose programs may run on it.
 #[derive(Clone, Debug, Deserialize)]
 struct Architecture {
     architecture: String,
@@ -67,25 +67,26 @@ struct Scope {
 }
 
 impl DockerProfile {
-    /// Reads a profile.
+    /// Parses a profile.
     ///
     /// # Errors
-    /// When it is no such JSON.
+    /// If `json` is not a valid profile.
     pub fn parse(json: &[u8]) -> Result<DockerProfile, Error> {
         serde_json::from_slice(json).map_err(|error| Error::InvalidProfile(error.to_string()))
     }
 
-    /// Compiles the profile for programs with these capabilities; `None` for those that each
-    /// program has when it starts. Do this once per profile, not once per container.
+    /// Compiles the profile for programs with these capabilities. With `None`, the filter adapts to
+    /// each program's capabilities when it starts. Call this once per profile, not once per
+    /// container.
     ///
     /// # Errors
-    /// When the profile has an action or a comparison that is unknown.
+    /// If the profile contains an unknown action or comparison.
     pub fn compile(&self, capabilities: Option<Capabilities>) -> Result<Seccomp, Error> {
         let abis = Abi::of_host().map_err(Error::Seccomp)?;
         self.compile_for(abis, capabilities).map_err(Error::Seccomp)
     }
 
-    /// `abis` are those of a host, its own first.
+    /// Compiles the profile for a host's `abis`, of which the native one comes first.
     pub(super) fn compile_for(
         &self,
         abis: &[Abi],
@@ -130,8 +131,8 @@ impl DockerProfile {
     }
 }
 
-/// Refuses the second way to make a call, whatever its arguments are: they are in memory, where a
-/// filter cannot read them.
+/// Blocks the multiplexed form of a system call, such as `socketcall`, regardless of its arguments.
+/// They are passed in memory, where a filter cannot read them.
 fn refuse_multiplexed(
     rules: &mut Rules,
     name: &str,
@@ -226,7 +227,7 @@ fn action(name: &str, error: Option<u32>) -> Result<SeccompAction, String> {
     })
 }
 
-/// Whether Docker's names of architectures include this one.
+/// Whether this list of Docker architecture names includes the host's architecture.
 fn is_here(names: &[String]) -> bool {
     let here = match ARCH {
         "x86_64" => "amd64",
@@ -236,7 +237,7 @@ fn is_here(names: &[String]) -> bool {
     names.iter().any(|name| name == here)
 }
 
-/// Whether the kernel is at least of this version, for example `4.8`.
+/// Whether the running kernel has at least this version, for example `4.8`.
 fn is_reached(version: &str) -> bool {
     kernel::version() >= kernel::parse(version)
 }
@@ -271,8 +272,8 @@ const BY_CAPABILITY: [(&str, &str); 14] = [
     ("SYSLOG", "syslog"),
 ];
 
-/// The system calls that no container needs: they reach parts of the kernel that have no
-/// namespaces, were often the way out of one, or are obsolete.
+/// The system calls that are always blocked: they affect kernel state that is not namespaced, have
+/// often been used to escape containers, or are obsolete.
 const NEVER: &str = "_sysctl add_key afs_syscall bdflush create_module get_kernel_syms getpmsg \
      io_uring_enter io_uring_register io_uring_setup kexec_file_load kexec_load keyctl \
      lsm_set_self_attr migrate_pages move_pages nfsservctl pciconfig_iobase pciconfig_read \
@@ -284,11 +285,12 @@ fn lists(names: &str, name: &str) -> bool {
 }
 
 impl Seccomp {
-    /// A filter as strict as Docker's default, for programs with these capabilities; `None` for
-    /// those that each program has when it starts. Compile it once, not once per container.
+    /// A filter as strict as Docker's default, for programs with these capabilities. With `None`,
+    /// the filter adapts to each program's capabilities when it starts. Compile it once, not once
+    /// per container.
     ///
     /// # Errors
-    /// When this architecture has no filters.
+    /// If seccomp is not supported on this architecture.
     pub fn docker_default(capabilities: Option<Capabilities>) -> Result<Seccomp, Error> {
         let abis = Abi::of_host().map_err(Error::Seccomp)?;
         Seccomp::default_for(abis, capabilities).map_err(Error::Seccomp)
@@ -299,7 +301,8 @@ impl Seccomp {
         capabilities: Option<Capabilities>,
     ) -> Result<Seccomp, String> {
         let mut rules = Rules::new(abis, SeccompAction::Errno(NOT_PERMITTED), capabilities);
-        // Docker allows this way around the rule for families of sockets, and relies on AppArmor.
+        // `socketcall` bypasses the rule for socket families. Docker allows it and relies on
+        // AppArmor.
         refuse_multiplexed(&mut rules, "socket", RuleScope::ANY, &NO_SUCH_CALL)?;
         let conditional = ["clone", "clone3", "personality", "socket"];
         let calls: BTreeSet<&str> = abis
@@ -325,7 +328,7 @@ impl Seccomp {
     }
 }
 
-/// All programs that have a capability.
+/// The scope that matches all programs with this capability.
 fn with(capability: &str) -> Result<RuleScope, String> {
     mask([capability])
         .map_err(|error| error.to_string())
@@ -337,16 +340,17 @@ fn with(capability: &str) -> Result<RuleScope, String> {
 
 /// Adds the calls that are allowed for some arguments only.
 fn add_conditional(rules: &mut Rules) -> Result<(), String> {
-    /// All flags of `clone` that make a namespace.
+    /// All `clone` flags that create a namespace.
     const NAMESPACES: u64 = 0x7e02_0000;
-    /// Sockets for the kernel's cryptography. Faults in them have allowed writes to the cached
-    /// files of the host.
+    /// Sockets for the kernel's crypto API. Bugs in it have allowed writes to the host's page
+    /// cache.
     const AF_ALG: u64 = 38;
     /// The newest family of sockets that Docker allows.
     const AF_MCTP: u64 = 45;
     /// Sockets between a virtual machine and its host.
     const AF_VSOCK: u64 = 40;
-    /// Linux itself, its 32-bit form, both with the old version numbers, and the mere question.
+    /// The allowed arguments of `personality`: Linux, 32-bit Linux, both with old version numbers,
+    /// and the query for the current value.
     const PERSONALITIES: [u64; 5] = [0, 8, 0x2_0000, 0x2_0008, 0xffff_ffff];
     let allow = SeccompAction::Allow;
     let usual = [

@@ -11,7 +11,7 @@ pub enum User {
     /// The agent's user, which is root in a container with an id map.
     #[default]
     Unchanged,
-    /// A user with these ids within the container.
+    /// A user with these IDs inside the container.
     Ids(Ids),
     /// The `User` of an image: `name`, `uid`, `name:group`, `uid:gid`, or empty for root. Names are
     /// looked up in the container's own `/etc/passwd` and `/etc/group`.
@@ -23,9 +23,9 @@ pub enum User {
 pub struct Ids {
     /// The user.
     pub uid: u32,
-    /// The user's first group.
+    /// The primary group.
     pub gid: u32,
-    /// All other groups.
+    /// The supplementary groups.
     pub groups: Vec<u32>,
 }
 
@@ -52,7 +52,7 @@ impl User {
     }
 }
 
-/// Which ids of the host the users and groups of a container have.
+/// Maps the user and group IDs of a container to IDs on the host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdMap {
     /// The host's id for root of the container. The ids above it follow in order.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// A limit of the program and its children, see `getrlimit(2)`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rlimit {
-    /// An index of [`KINDS`].
+    /// An index into [`KINDS`].
     kind: u8,
     soft: Option<u64>,
     hard: Option<u64>,

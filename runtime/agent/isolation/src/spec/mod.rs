@@ -1,7 +1,7 @@
-//! What a container consists of: one record, which the agent fills in and the launcher carries out.
+//! The specification of a container, which the agent fills in and the launcher executes.
 //!
-//! The default record describes no isolation at all: the program runs as the agent's user, in the
-//! host's namespaces and file system. Each field adds one part.
+//! The default spec has no isolation at all: the program runs as the agent's user, in the host's
+//! namespaces and file system. Each field adds one kind of isolation.
 
 mod capabilities;
 mod check;
@@ -27,19 +27,19 @@ use std::path::PathBuf;
 /// A container and its program.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct ContainerSpec {
-    /// The program that the container runs. The container ends with it, except after SIGTERM: then
-    /// it ends with its last process.
+    /// The program to run. The container stops when this program exits. After SIGTERM, it instead
+    /// stops when its last process exits.
     pub program: Program,
     /// The file by which a restarted agent finds the container. It exists before the supervisor
     /// starts any other process.
     pub pid_file: Option<PidFile>,
-    /// The file that receives the program's exit status when the container has ended: a decimal
+    /// The file that receives the program's exit status when the container has exited: a decimal
     /// number, the exit code or 128 + signal. It is missing if the supervisor was killed.
     pub status_file: Option<PathBuf>,
     /// The `cgroup.procs` file of each cgroup to enter.
     pub cgroups: Vec<PathBuf>,
-    /// A running container to enter. Its namespaces and file system are used. The program, its
-    /// user, cgroups and restrictions are those of this record: repeat the container's.
+    /// A running container whose namespaces and file system to join. The program, user, cgroups and
+    /// restrictions still come from this spec, so copy the container's values here.
     pub join: Option<Process>,
     /// Which namespaces the container has of its own.
     pub namespaces: Namespaces,
@@ -49,20 +49,19 @@ pub struct ContainerSpec {
     pub root: Option<Root>,
     /// What is mounted, in this order, after the system's own file systems.
     pub mounts: Vec<Mount>,
-    /// Device files of the host, below `/dev`, that the container also has. It needs a `root`.
+    /// Host device files under `/dev` to add to the container. Requires `root`.
     pub devices: Vec<PathBuf>,
     /// The size of a private `/dev/shm`. By default it is 64 MiB with an own `root`, half of the
     /// memory with an own `ipc` namespace, and otherwise the host's `/dev/shm` is used.
     pub shm_bytes: Option<u64>,
-    /// Which ids of the host the container's users have. With it, root in the container is an
-    /// ordinary user of the host. It needs a `root`, or a container to `join` that has the same
-    /// map.
+    /// Maps the container's users to host IDs, so that root in the container is unprivileged on the
+    /// host. Requires `root`, or a container to `join` that has the same map.
     pub id_map: Option<IdMap>,
     /// The program's user.
     pub user: User,
-    /// `None` keeps all that the user has.
+    /// The program's capabilities. `None` keeps all capabilities of the user.
     pub capabilities: Option<Capabilities>,
-    /// Whether the program can gain no privileges through set-user-ID files such as `sudo`.
+    /// Prevents the program from gaining privileges through setuid files such as `sudo`.
     pub no_new_privs: bool,
     /// Which system calls are refused. A filter implies `no_new_privs`.
     pub seccomp: Option<Seccomp>,
@@ -80,26 +79,26 @@ pub struct ContainerSpec {
     pub is_process_1: bool,
     /// Gives the program a terminal of this size instead of the files for its input and output.
     pub terminal: Option<TerminalSize>,
-    /// Lets the program write only in its working directory, if the kernel has a
-    /// [fence](crate::fence). This implies `no_new_privs` there.
+    /// Restricts writes to the working directory, if the kernel supports [Landlock](crate::fence).
+    /// In that case this implies `no_new_privs`.
     pub is_fenced: bool,
 }
 
 /// The program of a container.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Program {
-    /// Its path in the container, or a name to be found through the variable `PATH`.
+    /// The program's path in the container, or a name to look up in `PATH`.
     pub path: String,
     /// All arguments. The first is the name by which the program is called.
     pub arguments: Vec<String>,
     /// All environment variables; none are inherited.
     pub environment: Vec<(String, String)>,
-    /// Its working directory. In an own root file system it is created if it is missing, unless it
-    /// is in a volume, and a relative path starts at `/`.
+    /// The working directory. If the container has its own root file system, a relative path starts
+    /// at `/`, and a missing directory is created unless it is in a volume.
     pub working_dir: Option<PathBuf>,
 }
 
-/// The namespaces of a container. Mounts are private as soon as the record needs any.
+/// The namespaces of a container. It also gets a mount namespace if the spec requires any mounts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Namespaces {
     /// Process ids.
@@ -112,39 +111,40 @@ pub struct Namespaces {
     pub network: Namespace,
 }
 
-/// One namespace.
+/// Which namespace of one kind the container uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Namespace {
-    /// The agent's.
+    /// The agent's namespace.
     #[default]
     Shared,
-    /// A new one.
+    /// A new namespace.
     New,
-    /// The one at this path, for example `/proc/<pid>/ns/net` or a file below `/run/netns`.
+    /// The namespace at this path, for example `/proc/<pid>/ns/net` or a file under `/run/netns`.
     At(PathBuf),
 }
 
 /// The file that describes a running container.
 ///
-/// The agent announces the container by creating this file, with any contents. The supervisor locks
-/// the announcement until it has replaced it. If the agent dies, the next one takes the same lock,
-/// and then finds one of two things:
+/// The agent announces a container by creating this file as a placeholder, with any contents. The
+/// supervisor holds a lock on the placeholder until it has replaced it. If the agent dies, the next
+/// agent takes the same lock and finds one of two things:
 ///
-/// - The supervisor's file: the container goes on, and must not be started again.
-/// - The announcement: the program has not begun, and never will once the file is deleted.
+/// - The supervisor's file: the container is running, and must not be started again.
+/// - The placeholder: the program has not started, and never will once the file is deleted.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PidFile {
     pub(crate) path: PathBuf,
-    /// A JSON object. It travels as text because the record's format cannot hold any JSON value.
+    /// A JSON object, kept as a string because the spec's binary encoding cannot hold arbitrary
+    /// JSON.
     pub(crate) fields: String,
 }
 
 impl PidFile {
-    /// The file at `path`: a JSON object with `fields`, and with `pid`, `start_ticks` and `boot_id`
-    /// of the container's supervisor.
+    /// Describes a file at `path` that will contain `fields`, plus the `pid`, `start_ticks` and
+    /// `boot_id` of the container's supervisor.
     ///
     /// # Errors
-    /// When `fields` is no JSON object.
+    /// If `fields` is not a JSON object.
     pub fn new(path: PathBuf, fields: &impl Serialize) -> Result<PidFile, Error> {
         let fields = serde_json::to_string(fields)
             .map_err(|error| Error::InvalidPidFile(error.to_string()))?;
@@ -160,9 +160,9 @@ impl PidFile {
 /// A process of this host. The start time distinguishes it from a later one with the same pid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Process {
-    /// Its pid on the host.
+    /// The PID on the host.
     pub pid: u32,
-    /// When it started, in clock ticks since the host's boot.
+    /// The start time, in clock ticks since boot.
     pub start_ticks: u64,
 }
 

@@ -11,7 +11,7 @@ pub enum Root {
     Directory {
         /// The directory.
         path: PathBuf,
-        /// Whether the program can change nothing outside of its mounts.
+        /// Whether the root file system is read-only. Mounts in it are not affected.
         read_only: bool,
     },
     /// Layers of an image, with a private one for what the container writes. With an id map, the
@@ -23,7 +23,7 @@ pub enum Root {
         upper: PathBuf,
         /// Another empty directory, in the same file system as `upper`, for overlayfs itself.
         work: PathBuf,
-        /// Whether the program can change nothing outside of its mounts.
+        /// Whether the root file system is read-only. Mounts in it are not affected.
         read_only: bool,
     },
 }
@@ -36,9 +36,11 @@ impl Root {
     }
 }
 
-/// Something that is mounted in a container. With an own root file system, missing mount points are
-/// created, except in a [`Bind`] that is not `owned`, and links are followed within the container
-/// only. Otherwise they must exist. Nothing can be mounted over `/proc` or files in it.
+/// A mount in a container.
+///
+/// If the container has its own root file system, missing mount points are created (except in a
+/// [`Bind`] that is not `owned`), and symlinks are resolved inside the container. Otherwise mount
+/// points must exist. Nothing can be mounted on or under `/proc`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Mount {
     /// A file or directory of the host.
@@ -54,8 +56,8 @@ pub enum Mount {
         /// What is in the file.
         text: String,
     },
-    /// A directory that hides the one of the host. Only root can write to it. With such a mount,
-    /// the program's working directory must have no links in its path.
+    /// A directory that hides the host's directory at the same path. Only root can write to it.
+    /// With such a mount, the path of the program's working directory must not contain symlinks.
     Cover {
         /// The absolute path in the container.
         target: PathBuf,
@@ -68,21 +70,21 @@ pub enum Mount {
 /// A file or directory of the host in a container.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Bind {
-    /// Its path on the host.
+    /// The path on the host.
     pub source: PathBuf,
-    /// A directory of the host that `source` is relative to, and that links in `source` cannot
-    /// leave. Needed if other users can change the directories on the way to the source.
+    /// The host directory that `source` is relative to, and that symlinks in `source` cannot
+    /// escape. Required if other users can modify the directories on the path to the source.
     pub within: Option<PathBuf>,
-    /// Whether links in `source` are refused, also those that stay `within` the directory.
+    /// Whether to reject all symlinks in `source`, even those that stay inside `within`.
     pub refuses_links: bool,
     /// The absolute path in the container.
     pub target: PathBuf,
-    /// Whether the container cannot follow links in it. Kernels before 5.10 ignore this, and so
-    /// does a mount that is `read_only`.
+    /// Whether to prevent the container from following symlinks in the mount. Has no effect before
+    /// Linux 5.10, or if the mount is `read_only`.
     pub disables_links: bool,
     /// Whether the container can only read it.
     pub read_only: bool,
-    /// Whether it includes what is mounted below it on the host.
+    /// Whether to include the host's submounts.
     pub recursive: bool,
     /// Whether the program's user becomes the owner of the directory and all that is in it. If the
     /// user owns the directory already, its contents stay as they are. Otherwise a directory with
@@ -95,7 +97,7 @@ pub struct Bind {
 pub struct Tmpfs {
     /// The absolute path in the container.
     pub target: PathBuf,
-    /// How much it can hold.
+    /// The maximum size.
     pub bytes: u64,
     /// The permissions of the directory.
     pub mode: u32,
@@ -112,7 +114,7 @@ pub struct Secret {
 
 impl std::fmt::Debug for Secret {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        // Records are logged. Secrets must not be.
+        // Specs are logged, so omit the secret's value.
         f.debug_struct("Secret")
             .field("target", &self.target)
             .finish_non_exhaustive()

@@ -1,9 +1,9 @@
-//! Filters for system calls.
+//! Seccomp filters.
 //!
-//! They are compiled by the agent, once for many containers, so that the launcher only has to hand
-//! them to the kernel. The kernel runs a new filter once for each system call, to learn which calls
-//! are always allowed. So a filter here is a search tree: a list with an entry for each call would
-//! delay the start of every container by a millisecond.
+//! The agent compiles a filter once for many containers, so the launcher only has to pass it to the
+//! kernel. The kernel then runs the new filter once for every system call number, to cache which
+//! calls are always allowed. The filter is therefore a search tree: a linear list would delay the
+//! start of every container by a millisecond.
 
 use super::capabilities::Capabilities;
 use abi::{Abi, NUMBER_MAX};
@@ -20,43 +20,44 @@ mod shorten;
 #[cfg(test)]
 mod tests;
 
-/// The instructions of filters that are used here.
+/// The BPF opcodes that this module uses.
 const LOAD: u16 = 0x20;
 const JUMP: u16 = 0x05;
 const JUMP_IF_EQUAL: u16 = 0x15;
 const JUMP_IF_AT_LEAST: u16 = 0x35;
 const RETURN: u16 = 0x06;
 
-/// Where a filter finds the number of a call, and that of its [`Abi`].
+/// The offsets of the system call number and the [`Abi`] number in the filter's input.
 const CALL: u32 = 0;
 const ARCHITECTURE: u32 = 4;
 
 /// The kernel's limit for a filter.
 const INSTRUCTIONS_MAX: usize = 4096;
 
-/// From here on, x86 has the same calls again under other numbers, for 32-bit pointers. A filter
-/// that refuses single calls would not see them.
+/// The first system call number of the x32 ABI, which repeats all calls for 32-bit pointers. A
+/// filter that blocks individual calls would miss these.
 const X32: u32 = 0x4000_0000;
 
-/// What a kernel answers to a call that it does not have.
+/// Returns `ENOSYS`, as a kernel does for an unknown system call.
 pub(super) const NO_SUCH_CALL: SeccompAction = SeccompAction::Errno(38);
 
-/// A compiled filter for system calls. Programs for an architecture that it has no rules for are
-/// ended at their first system call.
+/// A compiled seccomp filter. A program for an architecture without rules is killed at its first
+/// system call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seccomp {
     /// Each number is one instruction.
     program: Vec<u64>,
-    /// For filters that fit any program: the capabilities that rules depend on, see [`gate`].
+    /// The capability sets that rules depend on, if the filter adapts to each program. See
+    /// [`gate`].
     scopes: Vec<Scope>,
 }
 
-/// The capabilities of the programs that a rule is for, as bits.
+/// Selects the programs that a rule applies to, by capability bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Scope {
-    /// They have all of these.
+    /// The program must have all of these capabilities.
     pub(super) with: u64,
-    /// They have none of these.
+    /// The program must have none of these capabilities.
     pub(super) without: u64,
 }
 
@@ -95,8 +96,8 @@ pub(super) struct Condition {
     pub(super) index: u8,
     pub(super) comparison: SeccompCmpOp,
     pub(super) value: u64,
-    /// Whether the kernel ignores the upper half of the argument. If it counted in the filter, a
-    /// call could differ from a forbidden value and still mean the same.
+    /// Whether the kernel ignores the upper 32 bits of the argument. The filter must ignore them
+    /// too, or a program could set them to slip a forbidden value through.
     pub(super) is_short: bool,
 }
 
@@ -123,16 +124,16 @@ impl Condition {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Rule {
-    /// The number of its scope in [`Rules::scopes`], from 1. 0: for all programs.
+    /// The rule's scope, as a 1-based index into [`Rules::scopes`]. 0 applies to all programs.
     scope: u16,
-    /// `None`: in any case.
+    /// `None` matches any arguments.
     condition: Option<SeccompRule>,
     action: SeccompAction,
 }
 
 impl Rules {
-    /// Rules for programs with these capabilities; `None` for those that each program has when it
-    /// starts.
+    /// Creates rules for programs with these capabilities. With `None`, the filter adapts to each
+    /// program's capabilities when it starts.
     pub(super) fn new(
         abis: &[Abi],
         default: SeccompAction,
@@ -188,7 +189,7 @@ impl Rules {
         Ok(())
     }
 
-    /// The number of a scope in rules.
+    /// Returns the number by which rules refer to `scope`.
     fn number(&mut self, scope: Scope) -> Result<u16, String> {
         if scope == Scope::ANY {
             return Ok(0);
@@ -201,7 +202,7 @@ impl Rules {
         u16::try_from(index + 1).map_err(|_| String::from("the Seccomp profile is too long"))
     }
 
-    /// The filter, with an answer at the end of each branch.
+    /// Builds the search tree, with a return instruction at each leaf.
     fn search(&self) -> BpfProgram {
         let mut program = vec![instruction(LOAD, ARCHITECTURE)];
         for table in &self.tables {
@@ -231,7 +232,8 @@ impl Rules {
 }
 
 impl Table {
-    /// Groups neighbouring calls with the same rules. Each group goes from its number to the next.
+    /// Groups consecutive system calls that have the same rules. Each range extends to the start of
+    /// the next.
     fn ranges(&self, default: &SeccompAction) -> Vec<(u32, Vec<Rule>)> {
         let ordinary = self
             .numbers
@@ -243,8 +245,8 @@ impl Table {
             condition: None,
             action: NO_SUCH_CALL,
         }];
-        // Calls that are newer than this program get the answer of a kernel without them. Then the
-        // C library tries an older one.
+        // System calls that are newer than this binary return `ENOSYS`, so that the C library falls
+        // back to an older call.
         let without_rules = |number| match number < after_last || *default == SeccompAction::Allow {
             true => (number, Vec::new()),
             false => (number, unknown.clone()),
@@ -286,7 +288,7 @@ fn leaf(rules: &[Rule], default: &SeccompAction) -> BpfProgram {
     let answer = |action: &SeccompAction| instruction(RETURN, u32::from(action.clone()));
     let mut program = BpfProgram::new();
     for rule in rules {
-        // A condition that does not hold jumps over the answer.
+        // If the condition is false, jump over the return instruction.
         let condition = rule.condition.clone().map(BpfProgram::from);
         let mut body = condition.unwrap_or_default();
         body.push(answer(&rule.action));
@@ -302,9 +304,8 @@ fn leaf(rules: &[Rule], default: &SeccompAction) -> BpfProgram {
     program
 }
 
-/// A jump over a rule of `length` instructions. It is only taken by programs that are not in the
-/// rule's scope. Jumps have no use for the fields in which this one has the number of the scope, so
-/// they mark it.
+/// A jump that skips a rule of `length` instructions for programs outside the rule's scope. The
+/// scope's number is stored in the `jt` and `jf` fields, which an unconditional jump does not use.
 fn gate(scope: u16, length: usize) -> sock_filter {
     let [jt, jf] = scope.to_be_bytes();
     sock_filter {
@@ -339,8 +340,8 @@ fn unpack(one: &u64) -> sock_filter {
 }
 
 impl Seccomp {
-    /// Restricts this process and all that it starts. This cannot be undone, and also sets
-    /// `no_new_privs`: so they never have more capabilities than this process has now.
+    /// Installs the filter for this process and its descendants, permanently. Also sets
+    /// `no_new_privs`, so they can never gain capabilities.
     pub(crate) fn install(&self) -> Result<(), String> {
         let own = capabilities(None)
             .map_err(|error| format!("cannot read the program's capabilities: {error}"))?;

@@ -1,4 +1,4 @@
-//! Programs, their input and output, signals and ends.
+//! Tests of a program's input, output, signals and exit status.
 
 use crate::support::{helper, is_root, output, run, separate, shell, start, until};
 use rustix::process::Signal;
@@ -23,7 +23,7 @@ fn a_program_has_what_the_record_says_and_nothing_else() {
     for mut spec in both("echo $0 $*; env; pwd; umask; cat; ls /proc/self/fd; exit 7") {
         spec.program.arguments[0] = String::from("a name");
         spec.program.working_dir = Some("/usr".into());
-        // These would change the helper processes if they had them.
+        // These variables would affect the helper processes if they inherited them.
         let variable = |name: &str, value: &str| (name.to_owned(), value.to_owned());
         spec.program.environment.push(variable("LD_DEBUG", "none"));
         let (input, mut ours) = std::io::pipe().unwrap();
@@ -124,7 +124,7 @@ fn a_signal_is_not_lost_while_the_container_is_being_made() {
     for spec in both("exec sleep 1000") {
         let mut launch = helper().launch(&spec, None).unwrap();
         let mut supervisor = launch.command.spawn().unwrap();
-        // Wait until signals are blocked, which is the first that the supervisor does.
+        // Wait until signals are blocked, which is the supervisor's first step.
         let status = format!("/proc/{}/status", supervisor.id());
         until("the supervisor does not start", || {
             let status = fs::read_to_string(&status).unwrap();
@@ -154,7 +154,7 @@ fn a_supervisor_that_is_killed_at_any_moment_leaves_nothing() {
     const MARK: &str = "TEPUI_TEST_KILLED=1";
     let (name, value) = MARK.split_once('=').unwrap();
     for round in 0..60 {
-        // No other program sleeps for this time.
+        // The unusual duration identifies this process.
         for spec in both("exec sleep 1234.5") {
             let mut launch = helper().launch(&spec, None).unwrap();
             let mut supervisor = launch.command.env(name, value).spawn().unwrap();

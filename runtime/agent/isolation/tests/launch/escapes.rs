@@ -1,4 +1,4 @@
-//! What tasks could do to reach the host.
+//! Checks that tasks cannot escape to the host.
 
 use crate::support::{IDS, Image, bind, is_root, output, run, separate, shell, start, until};
 use rustix::fs::{CWD, FileType, Mode, OFlags, makedev, mknodat, open};
@@ -126,7 +126,7 @@ fn a_working_directory_is_in_the_container() {
 
 #[test]
 fn an_open_directory_of_the_agent_does_not_reach_programs() {
-    // It is not marked to be closed when this process starts others.
+    // Open the directory without `CLOEXEC`, so that child processes inherit it.
     let directory = open("/", OFlags::RDONLY | OFlags::DIRECTORY, Mode::empty()).unwrap();
     let script = "ls /proc/self/fd; [ -e /proc/$$/fd/2 ] && echo up; exec sleep 1000";
     let image = Image::new();
@@ -140,7 +140,7 @@ fn an_open_directory_of_the_agent_does_not_reach_programs() {
         while lines.last().unwrap() != "up" {
             lines.push(container.line());
         }
-        // The last one is that of the list itself.
+        // The last descriptor belongs to the directory listing itself.
         assert_eq!(lines, ["0", "1", "2", "3", "up"]);
         if spec.join.is_none() && spec.root.is_some() {
             let joined = ContainerSpec {
@@ -277,7 +277,7 @@ fn the_helper_is_protected_wherever_its_file_is() {
     let file = open(file, OFlags::PATH | OFlags::CLOEXEC, Mode::empty()).unwrap();
     supervisor.kill().unwrap();
     supervisor.wait().unwrap();
-    // While it runs, the kernel protects any file.
+    // The kernel protects any executable from writes while it is running.
     let again = format!("/proc/self/fd/{}", file.as_raw_fd());
     let written = OpenOptions::new()
         .write(true)

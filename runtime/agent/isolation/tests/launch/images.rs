@@ -1,4 +1,4 @@
-//! Containers with a root file system of their own.
+//! Containers with their own root file system.
 
 use crate::support::{IDS, Image, is_root, output, run, separate, start};
 use nix::libc;

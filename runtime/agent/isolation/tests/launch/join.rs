@@ -71,7 +71,8 @@ fn a_joined_program_shares_everything() {
     }
     // The container's two processes, and the joined shell.
     assert!(found.ends_with("here\n33\n3\n/\n"), "{found}");
-    // Root of the container may signal its processes. The end of the program may overtake this one.
+    // Root in the container may signal its processes. The main program may exit before this one
+    // does.
     let kill = run(&joining(supervisor, Some(IDS), "kill -TERM 1"));
     assert!([0, 128 + 9].contains(&kill.code), "{kill:?}");
     assert_eq!(container.finish().code, 128 + 15);

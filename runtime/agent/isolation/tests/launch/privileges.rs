@@ -89,7 +89,7 @@ fn only_root_has_the_usual_capabilities() {
         let status = output(&spec);
         assert_eq!(value(&status, "CapEff"), effective);
         assert_eq!(value(&status, "CapBnd"), "a80425fb");
-        // Files could give inheritable ones to other users.
+        // Inheritable capabilities could pass to other users through file capabilities.
         for set in ["CapInh", "CapAmb"] {
             assert_eq!(value(&status, set), "", "{set}");
         }
@@ -165,7 +165,7 @@ fn refused_system_calls_fail_in_the_program() {
     assert!(found.ends_with("children work\n"), "{found}");
 }
 
-/// A program for 32-bit x86 that makes one call, and ends with the negated result.
+/// A 32-bit x86 program that makes one system call and exits with the negated result.
 fn program_with_32_bits(call: u32, argument: u32) -> Vec<u8> {
     const START: u32 = 0x0804_8000;
     let words = |words: &[u32]| Vec::from_iter(words.iter().flat_map(|word| word.to_le_bytes()));

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use tepui_isolation::launch::{Helper, Started, first_process};
 use tepui_isolation::spec::{Bind, ContainerSpec, IdMap, Namespace, Namespaces, Program, Root};
 
-/// How long a condition may take to become true. Only a broken test waits as long.
+/// How long to wait for a condition. Only a failing test waits this long.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The host's ids of containers with an id map.
@@ -54,7 +54,7 @@ pub fn shell(script: &str) -> ContainerSpec {
     }
 }
 
-/// A container with all namespaces of its own, on the host's root file system.
+/// A container with all its own namespaces, on the host's root file system.
 pub fn separate(script: &str) -> ContainerSpec {
     ContainerSpec {
         namespaces: Namespaces {
@@ -102,7 +102,7 @@ impl Image {
         self.directory.path().join("upper")
     }
 
-    /// A container with this image, and with ids of its own.
+    /// A container with this image, and with its own ids.
     pub fn run(&self, script: &str) -> ContainerSpec {
         ContainerSpec {
             root: Some(Root::Overlay {
@@ -200,7 +200,7 @@ pub fn run(spec: &ContainerSpec) -> Outcome {
     start(spec, None).finish()
 }
 
-/// Runs a container that must succeed without a word on its error output. Returns its output.
+/// Runs a container that must succeed with an empty stderr. Returns its stdout.
 pub fn output(spec: &ContainerSpec) -> String {
     let outcome = run(spec);
     assert_eq!((&outcome.error, outcome.code), (&None, 0), "{outcome:?}");

@@ -16,7 +16,7 @@ const SIZE: TerminalSize = TerminalSize {
 /// The agent's end of a terminal.
 struct Screen {
     terminal: File,
-    /// What was shown and not expected yet.
+    /// Output that no call of `expect` has consumed yet.
     shown: String,
 }
 

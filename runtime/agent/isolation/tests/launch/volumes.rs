@@ -241,7 +241,7 @@ fn a_volume_is_given_to_its_user_once() {
         ))
     };
     assert_eq!(run(), "0\n0\n");
-    // Another container has changed it meanwhile.
+    // Another container has changed it in the meantime.
     chown(&file, Some(IDS.first + 7), None).unwrap();
     assert_eq!(run(), "0\n7\n");
 }

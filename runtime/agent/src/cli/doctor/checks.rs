@@ -1,4 +1,4 @@
-//! Looks at the host. What the agent finds out at its start is found out by the same code here.
+//! The checks of `tepui doctor`. They use the same probes as the agent does at startup.
 
 use super::Flags;
 use crate::cli::container_flags::Containerizer;
@@ -32,7 +32,7 @@ const CA_BUNDLES: [&str; 4] = [
     "/etc/ssl/cert.pem",
 ];
 
-/// What several checks share, or takes time to find out.
+/// Probe results that are slow to obtain or that several checks share.
 pub(super) struct Survey<'a> {
     flags: &'a Flags,
     pub support: Support,
@@ -70,10 +70,10 @@ fn require(holds: bool, otherwise: impl Into<String>) -> Result<(), String> {
 async fn docker(flags: &Flags) -> Result<(), String> {
     let containers = &flags.containers;
     let is_used = containers.containerizers.contains(&Containerizer::Docker);
-    require(is_used, "--containerizers does not name it")?;
+    require(is_used, "--containerizers does not include it")?;
     let socket = &containers.docker_socket;
     require(socket.exists(), format!("no {}", socket.display()))?;
-    // The owner only matters for containers.
+    // The owner label is irrelevant here, because no containers are created.
     let info = Engine::connect(socket, "doctor").info().await;
     let warnings = info.map_err(|error| error.to_string())?.warnings;
     require(warnings.is_empty(), warnings.join(". "))
@@ -97,7 +97,8 @@ pub(super) fn work_dir(survey: &Survey<'_>) -> Result<(), String> {
     let kind = u32::try_from(statfs(&directory).map_err(failed)?.f_type);
     let is_in_memory = kind.is_ok_and(|kind| IN_MEMORY.contains(&kind));
     require(!is_in_memory, format!("{path} is in memory"))?;
-    // The agent opens the work directory itself. Without root, all tasks have its own user.
+    // The agent sets the work directory's own permissions. If it is not root, tasks run as its
+    // user, so other users need no access.
     let mut around = directory.ancestors();
     if survey.flags.work_dir.is_dir() {
         // Check only the parents: `directory` is the work directory itself.
@@ -125,7 +126,7 @@ fn find_all(names: &[&str], directories: &[PathBuf]) -> Result<(), String> {
 
 pub(super) fn programs(names: &[&str]) -> Result<(), String> {
     let path = env::var_os("PATH").unwrap_or_default();
-    // A service has these in its path, also if the user who checks does not.
+    // A systemd service has these directories in its PATH, even if the current user does not.
     let of_services = ["/usr/sbin", "/sbin"].map(PathBuf::from);
     let directories: Vec<PathBuf> = env::split_paths(&path).chain(of_services).collect();
     find_all(names, &directories)

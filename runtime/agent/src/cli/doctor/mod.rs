@@ -16,24 +16,24 @@ use tepui_node::cli::{Failure, process};
 /// Flags of `tepui doctor`.
 #[derive(Clone, Debug, Args)]
 pub struct Flags {
-    /// The agent's directory. It need not exist yet.
+    /// The agent's work directory. It does not have to exist yet.
     #[arg(
         long = "work_dir",
         env = "TEPUI_WORK_DIR",
         default_value = "/var/lib/tepui/agent"
     )]
     work_dir: PathBuf,
-    #[command(flatten, next_help_heading = "Flags that the agent will have")]
+    #[command(flatten, next_help_heading = "Flags that the agent will use")]
     isolation: IsolationFlags,
     #[command(flatten)]
     containers: ContainerFlags,
 }
 
-/// Prints a line for each need, and the fix for each that is not met. The exit code is 1 if one
-/// is missing that is neither optional nor switched off.
+/// Prints the status of each requirement, and a fix for each one that is not met. The exit code is
+/// 1 if an unmet requirement is neither optional nor disabled.
 ///
 /// # Errors
-/// When no thread can be started.
+/// If no thread can be started.
 pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     process::block_on(1, async {
         let survey = Survey::take(flags).await;
@@ -62,13 +62,13 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
             true => String::from("\nThis host has all that an agent needs.\n"),
             false => format!("\nThis host lacks: {}.\n", missing.join(", ")),
         };
-        // The exit code is of use even if the output was closed.
+        // Ignore a closed stdout: the exit code is still useful.
         let _ = stdout().write_all(text.as_bytes());
         Ok(ExitCode::from(u8::from(!missing.is_empty())))
     })
 }
 
-/// Whether the operator has accepted the loss with `--no_isolation`.
+/// Whether the operator has disabled this protection with `--no_isolation`.
 fn is_off(need: &Need, flags: &Flags) -> bool {
     let mut off = flags.isolation.no_isolation.iter();
     off.any(|isolator| isolator.to_string() == need.name)

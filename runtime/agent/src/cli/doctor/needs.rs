@@ -1,19 +1,20 @@
-//! What an agent needs from its host. `docs/hosts.md` has the same table.
+//! The host requirements of an agent. A test keeps the table in
+//! `docs/reference/host-requirements.md` in sync.
 
 use super::checks::{self, Survey};
 use tepui_isolation::cgroup::Controller;
 use tepui_isolation::launch::Part;
 
-/// One row of the table. The texts are Markdown.
+/// One requirement. The strings are Markdown.
 pub(super) struct Need {
-    /// For a protection, its name in `--no_isolation`.
+    /// The name of the requirement. For a protection, this is its name in `--no_isolation`.
     pub name: &'static str,
     /// Whether only some tasks use it.
     pub is_optional: bool,
     pub what: &'static str,
     pub lost: &'static str,
     pub fix: &'static str,
-    /// The error tells what was found instead.
+    /// Checks the requirement. The error describes what was found instead.
     pub check: fn(&Survey<'_>) -> Result<(), String>,
 }
 
@@ -35,26 +36,25 @@ pub(super) const NEEDS: [Need; 21] = [
     Need {
         name: "root",
         is_optional: false,
-        what: "an agent that is root",
-        lost: "images, volumes and networks. All tasks have the agent's user",
+        what: "an agent that runs as root",
+        lost: "no images, volumes or networks. All tasks run as the agent's user",
         fix: "run the agent, and this check, as root",
         check: |survey| survey.all_of(&[Part::Users]),
     },
     Need {
         name: "work_dir",
         is_optional: false,
-        what: "`--work_dir` on a disk without `noexec`, where all users can reach it",
-        lost: "tasks cannot open or run their files. In memory, a reboot deletes persistent \
-               volumes",
-        fix: "choose another directory, remount the disk, or `chmod o+x` the directories \
-                 around it",
+        what: "`--work_dir` on a disk without `noexec`, accessible to all users",
+        lost: "tasks cannot open or run their files. On an in-memory file system, a reboot \
+                 deletes persistent volumes",
+        fix: "choose another directory, remount the disk, or `chmod o+x` the parent directories",
         check: checks::work_dir,
     },
     Need {
         name: "memory",
         is_optional: false,
         what: "the cgroup controller `memory`",
-        lost: "a task can take all memory of the host, and its use is not measured",
+        lost: "a task can use all of the host's memory, and its usage is not measured",
         fix: FIX_FOR_CGROUPS,
         check: |survey| survey.controller(Controller::Memory),
     },
@@ -62,7 +62,7 @@ pub(super) const NEEDS: [Need; 21] = [
         name: "cpu",
         is_optional: false,
         what: "the cgroup controller `cpu`",
-        lost: "a busy CPU is not shared by what tasks requested",
+        lost: "under load, CPU time is not shared in proportion to the tasks' requests",
         fix: FIX_FOR_CGROUPS,
         check: |survey| survey.controller(Controller::Cpu),
     },
@@ -78,7 +78,7 @@ pub(super) const NEEDS: [Need; 21] = [
         name: "devices",
         is_optional: false,
         what: "the cgroup controller `devices`, or BPF on cgroup v2",
-        lost: "a task can open all devices that its user may, also the GPUs of others",
+        lost: "a task can open any device that its user can, including other tasks' GPUs",
         fix: "run the agent as root, with a writable `/sys/fs/cgroup`",
         check: |survey| survey.controller(Controller::Devices),
     },
@@ -86,16 +86,16 @@ pub(super) const NEEDS: [Need; 21] = [
         name: "pid_namespace",
         is_optional: false,
         what: "PID and mount namespaces",
-        lost: "tasks see all processes of the host, and can mount no volumes",
+        lost: "tasks see all processes on the host, and cannot mount volumes",
         fix: FIX_FOR_NAMESPACES,
         check: |survey| survey.all_of(&[Part::Pids, Part::Mounts]),
     },
     Need {
         name: "private_files",
         is_optional: false,
-        what: "the same namespaces, to hide files in a secure cluster",
-        lost: "tasks can read the sandboxes and secrets of others with the same user. Without \
-               root, also the host's keys",
+        what: "PID and mount namespaces, to hide files in a secure cluster",
+        lost: "tasks can read the sandboxes and secrets of tasks with the same user, and the \
+                 host's keys if the agent is not root",
         fix: FIX_FOR_NAMESPACES,
         check: |survey| survey.all_of(&[Part::Pids, Part::Mounts]),
     },
@@ -110,7 +110,7 @@ pub(super) const NEEDS: [Need; 21] = [
     Need {
         name: "seccomp",
         is_optional: false,
-        what: "filters for system calls",
+        what: "seccomp filters for system calls",
         lost: "tasks can use all system calls",
         fix: "use a kernel with `CONFIG_SECCOMP_FILTER`",
         check: |survey| survey.all_of(&[Part::Seccomp]),
@@ -118,25 +118,25 @@ pub(super) const NEEDS: [Need; 21] = [
     Need {
         name: "overlayfs",
         is_optional: false,
-        what: "overlayfs, and `--work_dir` on neither overlayfs nor a network",
-        lost: "images, except through Docker Engine",
-        fix: "as root, `modprobe overlay`. In a container, put `--work_dir` on a volume",
+        what: "overlayfs, with `--work_dir` on neither overlayfs nor a network file system",
+        lost: "images run only in Docker Engine",
+        fix: "run `modprobe overlay` as root. In a container, put `--work_dir` on a volume",
         check: |survey| survey.all_of(&[Part::Overlay]),
     },
     Need {
         name: "user_namespace",
         is_optional: false,
-        what: "user namespaces, and overlayfs with mapped ids (Linux 5.19)",
+        what: "user namespaces, and ID-mapped overlayfs (Linux 5.19)",
         lost: "root in an image would be root of the host, so images are refused",
-        fix: "upgrade the kernel and allow user namespaces, or accept the loss with \
-               `--no_isolation=user_namespace`",
+        fix: "upgrade the kernel and allow user namespaces, or accept the risk with \
+                 `--no_isolation=user_namespace`",
         check: |survey| survey.all_of(&[Part::IdMaps]),
     },
     Need {
         name: "networks",
         is_optional: true,
         what: "CNI plugins and `iptables`",
-        lost: "networks of containers, and `--publish`",
+        lost: "no container networks, and no `--publish`",
         fix: "install `containernetworking-plugins` and `iptables`",
         check: checks::networks,
     },
@@ -144,15 +144,15 @@ pub(super) const NEEDS: [Need; 21] = [
         name: "name_server",
         is_optional: true,
         what: "a name server that is not on loopback",
-        lost: "containers on a network resolve no names",
-        fix: "name one in `/etc/resolv.conf`, or in `--default_container_dns`",
+        lost: "containers on a network cannot resolve names",
+        fix: "add one to `/etc/resolv.conf`, or set `--default_container_dns`",
         check: checks::name_server,
     },
     Need {
         name: "certificates",
         is_optional: true,
-        what: "certificate authorities",
-        lost: "images and files from `https` addresses",
+        what: "CA certificates",
+        lost: "no images or files from `https` URLs",
         fix: "install `ca-certificates`",
         check: |_| checks::certificates(),
     },
@@ -160,15 +160,15 @@ pub(super) const NEEDS: [Need; 21] = [
         name: "archives",
         is_optional: true,
         what: "`tar`, `gzip`, `bzip2`, `xz`, `zstd` and `unzip`",
-        lost: "fetched archives of that kind cannot be extracted",
-        fix: "install the packages of these names (`xz` is in `xz-utils`)",
+        lost: "fetched archives in the missing formats cannot be extracted",
+        fix: "install the packages with these names (`xz` is in `xz-utils`)",
         check: |_| checks::programs(&["tar", "gzip", "bzip2", "xz", "zstd", "unzip"]),
     },
     Need {
         name: "ftp",
         is_optional: true,
         what: "`curl`",
-        lost: "files from `ftp` addresses",
+        lost: "no files from `ftp` URLs",
         fix: "install `curl`",
         check: |_| checks::programs(&["curl"]),
     },
@@ -176,8 +176,8 @@ pub(super) const NEEDS: [Need; 21] = [
         name: "docker",
         is_optional: true,
         what: "Docker Engine, with `live-restore`",
-        lost: "`privileged`, `parameters` and named volumes. Without `live-restore`, a restart of \
-               the engine ends its tasks",
+        lost: "no `privileged`, `parameters` or named volumes. Without `live-restore`, \
+                 restarting the engine kills its tasks",
         fix: "install it, and set `\"live-restore\": true` in `/etc/docker/daemon.json`",
         check: |survey| survey.docker.clone(),
     },
@@ -185,15 +185,16 @@ pub(super) const NEEDS: [Need; 21] = [
         name: "pressure",
         is_optional: true,
         what: "`/proc/pressure`",
-        lost: "tasks with revocable resources are not ended when the host stalls for memory",
+        lost: "tasks with revocable resources are not killed when the host is under memory \
+                 pressure",
         fix: "add `psi=1` to the kernel's arguments",
         check: |_| checks::pressure(),
     },
     Need {
         name: "gpus",
         is_optional: true,
-        what: "NVIDIA's driver (untried)",
-        lost: "the resource `gpus`",
+        what: "NVIDIA's driver (untested)",
+        lost: "no `gpus` resource",
         fix: "on a host with GPUs, install the driver and `nvidia-modprobe`",
         check: |_| checks::gpus(),
     },

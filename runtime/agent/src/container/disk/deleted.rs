@@ -5,19 +5,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The most open files of one container that are looked at.
+/// The maximum number of open files of one container that are looked at.
 const FILES_MAX: usize = 1_000_000;
 
 /// The processes whose deleted files count for a directory.
 #[derive(Clone, Debug, Default)]
 pub(in crate::container) struct Holders {
-    /// These processes and all their descendants.
+    /// The root processes. All their descendants count too.
     pub(in crate::container) roots: Vec<u32>,
-    /// Whether those in the root file systems of their images count too.
+    /// Whether deleted files in the processes' root file systems count too.
     pub(in crate::container) with_images: bool,
 }
 
-/// How many blocks the deleted files of a directory have that the processes keep open.
+/// The number of blocks used by files that were deleted from a directory but are still open.
 pub(super) fn blocks_in(directory: &Path, holders: &Holders) -> u64 {
     let pids = with_descendants(&holders.roots);
     let open = pids.iter().flat_map(|pid| {
@@ -28,7 +28,7 @@ pub(super) fn blocks_in(directory: &Path, holders: &Holders) -> u64 {
     let mut deleted = open
         .filter_map(|(pid, entry)| Some((pid, deleted(&entry)?)))
         .peekable();
-    // Most containers have none, and the tables of mounts are long.
+    // Return early: most containers have no deleted open files, and mount tables are slow to read.
     if deleted.peek().is_none() {
         return 0;
     }
@@ -41,7 +41,7 @@ pub(super) fn blocks_in(directory: &Path, holders: &Holders) -> u64 {
     let mut counted = BTreeSet::new();
     let blocks = deleted.filter_map(|(pid, (path, file))| {
         let theirs = tables.entry(pid).or_insert_with(|| Mounts::of(pid));
-        // The agent has opened the files for the output, in its own mounts.
+        // The agent opened the output files, so they belong to the agent's mounts.
         let found = theirs
             .place(file.stx_mnt_id, &path)
             .or_else(|| own.place(file.stx_mnt_id, &path))?;
@@ -68,7 +68,7 @@ pub(in crate::container) fn with_descendants(roots: &[u32]) -> BTreeSet<u32> {
     found
 }
 
-/// The entries of a directory. The list is empty if it is missing, as that of an ended process is.
+/// The entries of a directory. The list is empty if it is missing, as that of an exited process is.
 pub(in crate::container) fn entries_of(
     directory: impl AsRef<Path>,
 ) -> impl Iterator<Item = PathBuf> {
@@ -76,14 +76,14 @@ pub(in crate::container) fn entries_of(
     entries.map(|entry| entry.path())
 }
 
-/// The previous path and the state of an open file, if it is deleted.
+/// The old path and the metadata of an open file, if it has been deleted.
 fn deleted(entry: &Path) -> Option<(PathBuf, Statx)> {
-    // Look at the name first: that never waits for the file's server.
+    // Check the name first, which cannot block on a network file system.
     let name = fs::read_link(entry).ok()?;
     let path = PathBuf::from(name.to_string_lossy().strip_suffix(" (deleted)")?);
     let file = stat(entry)?;
     let is_plain = FileType::from_raw_mode(file.stx_mode.into()) == FileType::RegularFile;
-    // A file that has another name is counted there.
+    // A file with a remaining hard link is counted under that name.
     (is_plain && file.stx_nlink == 0).then_some((path, file))
 }
 

@@ -7,10 +7,10 @@ use std::path::Path;
 use std::time::Instant;
 use tepui_images::{Error, Evicted, Images, Reference};
 
-/// How often images are checked that are deleted by age.
+/// Determines how often images are checked when they are deleted by age.
 const INTERVAL_PART: u32 = 10;
 
-/// Deletes unused images, also when the agent's own disk needs their space.
+/// Deletes unused images, periodically and when the agent's disk is running out of space.
 pub(super) struct ImageCollector {
     images: Images,
     /// Images that are never deleted.
@@ -28,7 +28,8 @@ impl ImageCollector {
         })
     }
 
-    /// Applies the operator's rule, or deletes images that are as old as sandboxes may be.
+    /// Applies `--image_gc_config`, or else deletes images that have been unused for the maximum
+    /// age of a sandbox.
     pub(super) fn check(&mut self, policy: &Policy) {
         let rule = policy.images;
         let interval = rule.map_or(policy.interval * INTERVAL_PART, |rule| rule.interval);
@@ -36,7 +37,7 @@ impl ImageCollector {
             return;
         }
         self.checked = Some(Instant::now());
-        // The images may be on a disk of their own.
+        // The images may be on their own disk.
         let space = match Space::measure(self.images.directory()) {
             Ok(space) => space,
             Err(error) => {
@@ -54,7 +55,7 @@ impl ImageCollector {
         });
     }
 
-    /// Frees so many bytes, if the images are on the disk of `directory`.
+    /// Deletes images to free this many bytes, if they are on the same disk as `directory`.
     pub(super) fn free(&mut self, directory: &Path, bytes: u64) {
         if is_same_disk(self.images.directory(), directory) {
             report(self.images.free(&self.kept, bytes));
@@ -62,7 +63,7 @@ impl ImageCollector {
     }
 }
 
-/// Whether space that one directory frees is useful for the other.
+/// Whether both directories are on the same file system.
 pub(super) fn is_same_disk(one: &Path, other: &Path) -> bool {
     let disk = |path: &Path| path.metadata().map(|found| found.dev()).ok();
     disk(one).is_some_and(|found| Some(found) == disk(other))

@@ -1,10 +1,10 @@
-//! Keeps the agent's disk from filling up. Sandboxes of ended containers and unused images are
-//! deleted by age, earlier the fuller the disk is. While hardly any space is left although all of
-//! them are deleted, no tasks are started. The data of destroyed volumes is deleted at once, see
+//! Keeps the agent's disk from filling up. Old sandboxes and unused images are deleted by age: the
+//! fuller the disk, the sooner. If the disk is still almost full after all of them are deleted, the
+//! agent starts no tasks. Destroyed volumes are deleted immediately, see
 //! [`volumes`](super::volumes).
 //!
-//! One thread does all this. It saves no state: the modification time of a sandbox is the time at
-//! which its container ended.
+//! A single thread does this work. It stores no state: a sandbox's modification time records when
+//! its container exited.
 
 pub(super) mod deleted;
 mod images;
@@ -74,10 +74,10 @@ struct Collector {
 }
 
 /// Starts the thread that measures the disk and deletes sandboxes. `ended` receives the sandboxes
-/// of ended containers.
+/// of exited containers.
 ///
 /// # Errors
-/// When the host refuses.
+/// If a system call fails.
 pub fn start(
     policy: Policy,
     containers: Containers,
@@ -122,8 +122,8 @@ impl Collector {
                     self.trash.look();
                     let has_work = due || self.full || self.trash.has_work();
                     let has_more = has_work && self.collect(max_age);
-                    // Work between two looks must not delay the next one, or images would never be
-                    // checked while the disk is full.
+                    // Extra work between two checks must not postpone the next one, or images would
+                    // never be checked while the disk is full.
                     if due && !has_more {
                         looked = Some(Instant::now());
                     }
@@ -150,8 +150,8 @@ impl Collector {
         }
     }
 
-    /// Reports to the agent when the disk gets too full for new tasks, and when it has room again.
-    /// First deletes what it can. Returns how full the disk is then.
+    /// Notifies the agent when the disk becomes too full for new tasks, and when it has enough
+    /// space again. Tries to free space first, and returns the resulting usage.
     fn watch_room(&mut self, mut space: Space, due: bool) -> Space {
         let margin = self.policy.margin(&space);
         // Require a little more space before tasks are accepted again, so that the state does not
@@ -250,11 +250,11 @@ impl Collector {
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => {
-                // The sandbox may be a mount point. Try again later, as if its container had ended
-                // now.
+                // The sandbox may be a mount point. Retry later, as if its container had just
+                // exited.
                 tracing::warn!(sandbox = %sandbox.display(), %error, "cannot delete a sandbox");
                 self.figures.failed.fetch_add(1, Ordering::Relaxed);
-                // Leave a nested sandbox alone: it will be deleted with the sandbox around it.
+                // Do not retry a nested sandbox: it is deleted with its parent.
                 if inner.is_none() {
                     self.queue.add(SystemTime::now(), sandbox.to_owned());
                 }

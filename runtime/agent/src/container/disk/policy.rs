@@ -1,4 +1,4 @@
-//! When things are deleted, and when tasks are refused.
+//! The policy for deleting sandboxes and images, and for rejecting tasks on a full disk.
 
 use rustix::fs::statvfs;
 use std::io;
@@ -21,24 +21,25 @@ pub struct Policy {
     /// How often old sandboxes are deleted.
     pub interval: Duration,
     /// No task is started while fewer bytes are free. By default one percent of the disk, at most
-    /// 256 MiB. Zero switches this off.
+    /// 256 MiB. Zero disables this.
     pub margin_bytes: Option<u64>,
-    /// When images are deleted that no container uses. `None` deletes them as sandboxes, by the
-    /// time since their last use.
+    /// When to delete unused images. With `None`, they expire like sandboxes, counted from their
+    /// last use.
     pub images: Option<ImageRule>,
 }
 
 /// Mesos' rule for images.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct ImageRule {
-    /// While a smaller share of the disk is free, from 0 to 1, all unused images are deleted.
+    /// All unused images are deleted while less than this fraction of the disk (0 to 1) is free.
     pub headroom: f64,
-    /// How often that is checked.
+    /// How often to check the free space.
     pub interval: Duration,
 }
 
 impl Policy {
-    /// How long things are kept while the share `used` of the disk is in use, as in Mesos.
+    /// How long to keep sandboxes and images when the fraction `used` of the disk is in use, as in
+    /// Mesos.
     #[must_use]
     pub fn max_age(&self, used: f64) -> Duration {
         self.delay

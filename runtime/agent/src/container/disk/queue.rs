@@ -1,4 +1,4 @@
-//! Sandboxes of containers that are over, oldest first.
+//! The sandboxes of exited containers, oldest first.
 
 use crate::container::directory::{enter_directory, unlock};
 use crate::container::plain_directory::{EXECUTORS, PLAIN};
@@ -9,7 +9,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-/// The most sandboxes in the queue. Once they are deleted, a scan of the disk finds the others.
+/// The maximum number of sandboxes in the queue. Once they are deleted, a scan of the disk finds
+/// the others.
 const REMEMBERED_MAX: usize = 50_000;
 
 /// The levels of directories between an agent's directory and the sandboxes of its containers.
@@ -54,8 +55,8 @@ impl Queue {
         Some(self.sandboxes.pop_first()?.1)
     }
 
-    /// Adds all sandboxes of executors below `root`, also those of earlier agents. Skips those in
-    /// use: `in_use` is called with the name of a container.
+    /// Adds all sandboxes of executors below `root`, including those of earlier agents. Skips those
+    /// in use: `in_use` is called with the name of a container.
     pub(super) fn scan(&mut self, root: &Path, in_use: impl Fn(&str) -> bool) {
         self.scan_from((root.to_owned(), 0), in_use);
     }

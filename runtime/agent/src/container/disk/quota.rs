@@ -1,4 +1,4 @@
-//! Ends containers that need more disk space than they have requested.
+//! Kills containers that use more disk space than they requested.
 
 use super::usage::UNCOUNTED;
 use crate::container::end::limitation;
@@ -11,13 +11,13 @@ use tepui_core::model::{Reason, Termination};
 use tepui_mesos::v1::DiskStatistics;
 use tepui_node::driver::Handle;
 
-/// Checks all containers from time to time, until the node ends. They are measured every
+/// Checks all containers from time to time, until the node stops. They are measured every
 /// `interval`.
 pub async fn enforce(interval: Duration, containers: Containers, node: Handle<AgentNode>) {
-    // The containers with a volume that seemed too large, and is measured again.
+    // The containers with a volume that appeared to exceed its quota and is being measured again.
     let mut suspects = BTreeSet::new();
     loop {
-        // The results come from the background: look for them more often.
+        // Measurements run in the background, so poll for results more often than `interval`.
         tokio::time::sleep(interval / 3).await;
         let measuring = containers.clone();
         let measured = tokio::task::spawn_blocking(move || measuring.disk_statistics()).await;
@@ -41,7 +41,7 @@ pub async fn enforce(interval: Duration, containers: Containers, node: Handle<Ag
             let Some(why) = disks.iter().filter(is_current).find_map(exceeded) else {
                 continue;
             };
-            tracing::info!(%container_id, "ends a container: {}", why.message);
+            tracing::info!(%container_id, "killing a container: {}", why.message);
             if !node.input(Input::End { container_id, why }).await {
                 return;
             }
@@ -49,7 +49,7 @@ pub async fn enforce(interval: Duration, containers: Containers, node: Handle<Ag
     }
 }
 
-/// The reason to end a container, in Mesos' words.
+/// The reason to kill a container that exceeds its quota, with Mesos' message.
 fn exceeded(disk: &DiskStatistics) -> Option<Termination> {
     let used = disk.used_bytes?;
     let limit = disk.limit_bytes?;

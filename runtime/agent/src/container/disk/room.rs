@@ -1,4 +1,4 @@
-//! Ends a fetch that needs more disk space than it may have.
+//! Cancels a fetch that exceeds its disk limits.
 
 use super::policy::{Policy, Space};
 use super::usage::{PAUSE_FACTOR, UNCOUNTED, size_of};
@@ -12,9 +12,9 @@ const INTERVAL: Duration = Duration::from_millis(20);
 #[derive(Clone, Debug)]
 pub(in crate::container) struct Room {
     pub(in crate::container) sandbox: PathBuf,
-    /// Has the space that must stay free on the disk.
+    /// Defines how much space must stay free on the disk.
     pub(in crate::container) policy: Policy,
-    /// The most bytes in the sandbox, if it has a quota.
+    /// The maximum number of bytes in the sandbox, if it has a quota.
     pub(in crate::container) quota_bytes: Option<u64>,
 }
 
@@ -22,7 +22,7 @@ impl Room {
     /// Runs `work`, and cancels it when a limit is exceeded. Blocks while it measures.
     ///
     /// # Errors
-    /// Names the limit that was exceeded, or else is the error of `work`.
+    /// The error lists the limit that was exceeded, or else is the error of `work`.
     pub(in crate::container) async fn guard(
         &self,
         work: impl Future<Output = Result<(), String>>,
@@ -43,7 +43,7 @@ impl Room {
             tokio::time::sleep(INTERVAL).await;
             self.check_margin()?;
             let began = Instant::now();
-            // To list many files takes long, so it is done less often then.
+            // Listing many files is slow, so large sandboxes are listed less often.
             if began >= next_listing {
                 self.check_quota()?;
                 next_listing = Instant::now() + began.elapsed() * PAUSE_FACTOR;
@@ -71,14 +71,14 @@ impl Room {
             return Ok(());
         };
         let megabytes = quota.div_ceil(1 << 20);
-        // If the sandbox is gone, the fetch fails by itself.
+        // If the sandbox is gone, the fetch fails anyway.
         match size_of(&self.sandbox).unwrap_or(0) {
             UNCOUNTED => Err(format!(
                 "there are more files or nested directories than can be measured for the quota \
                  ({megabytes}MB)"
             )),
             used if used > quota => Err(format!(
-                "the sandbox exceeds its quota ({megabytes}MB): ask for more disk"
+                "the sandbox exceeds its quota ({megabytes}MB): request more disk"
             )),
             _ => Ok(()),
         }

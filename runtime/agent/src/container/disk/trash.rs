@@ -39,7 +39,7 @@ impl Trash {
             directory,
             next: 0,
             stuck: BTreeSet::new(),
-            // The agent may have ended before the trash was empty.
+            // The agent may have stopped before the trash was empty.
             has_work: true,
         }
     }
@@ -60,7 +60,7 @@ impl Trash {
         Ok(())
     }
 
-    /// Looks for directories that others have put into the trash with [`discard`].
+    /// Checks for directories that other code has moved into the trash with [`discard`].
     pub(super) fn look(&mut self) {
         self.has_work |= self.next_entry().is_some();
     }
@@ -120,7 +120,7 @@ impl Trash {
             unlock(&enter_directory(&self.directory, name)?)?;
             open_directory(&self.directory, name)
         })?;
-        // Go on after a file that cannot be deleted, and return the error at the end.
+        // Continue after a file that cannot be deleted, and return the error at the end.
         let mut result = Ok(());
         let mut progress = false;
         for entry in Dir::read_from(&directory)? {
@@ -406,7 +406,7 @@ mod tests {
     #[test]
     fn a_locked_tree_of_any_depth_goes() {
         let mut bench = Bench::new();
-        // Deeper than a path can be, and than the number of files that a process may open.
+        // Nest deeper than both the maximum path length and the limit on open files.
         let mut directory = open_directory(CWD, bench.sandbox()).unwrap();
         for _ in 0..3_000 {
             rustix::fs::mkdirat(&directory, "d", Mode::RWXU).unwrap();

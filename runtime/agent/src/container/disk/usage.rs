@@ -1,7 +1,7 @@
-//! How much disk space the directories of running containers need.
+//! Measures the disk usage of running containers.
 //!
-//! To measure a directory takes as long as it takes to list all files in it. So a thread does it in
-//! the background, and only while the results are requested.
+//! Measuring a directory requires listing all its files, so a background thread does it, and only
+//! while results are being requested.
 
 use super::deleted::{self, Holders};
 use crate::container::directory::open_directory;
@@ -18,21 +18,21 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// The pause between two measurements of a directory is at least this many times as long as one
-/// takes.
+/// The pause between two measurements of a directory is at least this multiple of the time that a
+/// measurement takes.
 pub(super) const PAUSE_FACTOR: u32 = 20;
 
 /// Results that were not requested for this long are forgotten.
 const UNUSED_MAX: Duration = Duration::from_secs(300);
 
-/// The most files of one directory that are counted.
+/// The maximum number of files of one directory that are counted.
 const FILES_MAX: usize = 10_000_000;
 
-/// How many directories within each other are counted. Each needs two open files.
+/// The maximum directory depth to measure. Each level requires two open files.
 const DEPTH_MAX: usize = 256;
 
-/// The size of a directory with more files or directories than are counted. It is larger than any
-/// limit: otherwise a task could hide files from its quota.
+/// The size reported for a directory that has too many files or levels to measure. It exceeds any
+/// limit, so that a task cannot hide files from its quota.
 pub(in crate::container) const UNCOUNTED: u64 = u64::MAX;
 
 /// The unit of the number of blocks that the kernel reports for a file.
@@ -55,7 +55,7 @@ struct Measured {
 
 #[derive(Debug)]
 struct Directory {
-    /// When it was first requested, or first after it was forgotten.
+    /// When the directory was added to the table.
     added: Instant,
     requested: Instant,
     holders: Holders,
@@ -77,7 +77,7 @@ impl Size {
 }
 
 impl DiskUsage {
-    /// Measures directories again after `age_max`, without the `output` that is rotated.
+    /// Measures each directory again after `age_max`. Rotated `output` does not count.
     pub(in crate::container) fn new(age_max: Duration, output: Registry) -> DiskUsage {
         DiskUsage {
             measured: Arc::default(),
@@ -86,8 +86,8 @@ impl DiskUsage {
         }
     }
 
-    /// The last known sizes of these directories, in bytes. Measures them anew in the background if
-    /// they are old. A directory that was not measured yet is missing.
+    /// The last known sizes of these directories, in bytes. Stale sizes are refreshed in the
+    /// background. Directories that have not been measured yet are omitted.
     pub(in crate::container) fn of(
         &self,
         directories: &[(PathBuf, Holders)],
@@ -99,7 +99,7 @@ impl DiskUsage {
         )
     }
 
-    /// As [`DiskUsage::of`], for a caller that does not know which processes use the directories.
+    /// Like [`DiskUsage::of`], for a caller that does not know which processes use the directories.
     pub(in crate::container) fn of_paths(&self, paths: &[PathBuf]) -> BTreeMap<PathBuf, u64> {
         self.request(paths.iter().map(|path| (path, None)))
     }
@@ -157,13 +157,13 @@ impl DiskUsage {
                 return;
             };
             let began = Instant::now();
-            // Look for deleted files first, so that one that is deleted meanwhile does not count
-            // twice.
+            // Look for deleted files first, so that one that is deleted in the meantime does not
+            // count twice.
             let deleted = deleted::blocks_in(&path, &holders).saturating_mul(BLOCK_BYTES);
-            // A container may have ended meanwhile.
+            // A container may have exited in the meantime.
             let listed = size_without(&path, Some(&self.output)).unwrap_or(0);
             let mut measured = self.measured.lock();
-            // The result is out of date if the directory was forgotten meanwhile.
+            // The result is out of date if the directory was forgotten in the meantime.
             let directory = measured.directories.get_mut(&path);
             if let Some(directory) = directory.filter(|directory| directory.added <= began) {
                 directory.last = Some(Size {
@@ -177,7 +177,7 @@ impl DiskUsage {
 }
 
 impl Measured {
-    /// The directory that waits for longest to be measured; `None` if no result is old.
+    /// The directory that has waited longest to be measured, or `None` if all results are fresh.
     fn next(&self, now: Instant, age_max: Duration) -> Option<(PathBuf, Holders)> {
         let is_old =
             |directory: &Directory| directory.last.is_none_or(|size| size.is_old(now, age_max));
@@ -196,7 +196,7 @@ pub(super) fn size_of(path: &Path) -> io::Result<u64> {
     size_without(path, None)
 }
 
-/// As [`size_of`], without the `output` that is rotated.
+/// Like [`size_of`], without the `output` that is rotated.
 fn size_without(path: &Path, output: Option<&Registry>) -> io::Result<u64> {
     let top = match open_directory(CWD, path) {
         // Containers of Docker Engine can also write to single files of the host.
@@ -207,7 +207,7 @@ fn size_without(path: &Path, output: Option<&Registry>) -> io::Result<u64> {
     let mut open = vec![(Dir::read_from(&top)?, top)];
     let mut files = 0;
     let mut bytes = 0;
-    // A file with several names counts once.
+    // Count a file with several hard links only once.
     let mut linked = BTreeSet::new();
     while let Some((entries, directory)) = open.last_mut() {
         let Some(Ok(entry)) = entries.next() else {

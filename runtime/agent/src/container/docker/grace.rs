@@ -1,9 +1,9 @@
-//! Gives all processes in a container of Docker Engine their grace period.
+//! Gives every process in a Docker container its grace period.
 //!
-//! The engine's init signals only the program, and ends the container as soon as that has ended.
-//! A shell ends at once, so the processes that it has started would be killed without a signal.
-//! The agent therefore pauses such a program, stops the other processes, and signals the program
-//! last. An agent that restarts meanwhile repeats these steps.
+//! The engine's init signals only the main program, and kills the container as soon as that program
+//! exits. A shell exits immediately, so its children would be killed without receiving the signal.
+//! The agent therefore pauses the shell, stops the other processes, and signals the shell last. If
+//! the agent restarts in between, it repeats these steps.
 
 use crate::container::disk::deleted::with_descendants;
 use crate::container::proc_fs::Process;
@@ -18,7 +18,7 @@ use tokio::sync::oneshot;
 /// The pause between two searches for the container's processes.
 const PAUSE: Duration = Duration::from_millis(25);
 
-/// The programs that are paused. Others may stop their children in an order of their own.
+/// The shells to pause. Other programs may want to stop their children in a specific order.
 const SHELLS: [&str; 5] = ["sh", "ash", "bash", "busybox", "dash"];
 
 /// Asks all processes of the container to end. The caller decides when to kill it.
@@ -27,25 +27,25 @@ pub(in crate::container) async fn terminate(running: Running, tree: Tree) {
     let mut paused = None;
     if running.has_init() {
         let (done, shell) = oneshot::channel();
-        // Not in the runtime's pool: the end of the agent would wait for the grace period.
+        // Avoid tokio's blocking pool, which would delay the agent's exit by the grace period.
         let _ = thread::Builder::new().spawn(move || done.send(stop_below_shell(&tree, signal)));
         paused = shell.await.ok().flatten();
     }
-    // This also notices an engine that is away, and would never report the container's end.
+    // This also detects an engine that is down, and would never report the container's exit.
     if let Err(error) = running.terminate().await {
         tracing::warn!("{error}");
     }
     if let Some(shell) = paused {
         // The init may not have passed the signal on yet, and the shell must run no further
-        // command. Both calls fail if the container was killed meanwhile.
+        // command. Both calls fail if the container was killed in the meantime.
         let _ = shell.signal(signal);
         let _ = shell.signal(Signal::CONT);
     }
 }
 
-/// Pauses the container's program if it is a shell that `signal` would end at once, and stops all
-/// other processes. Blocks until they have ended, and returns the shell. `None` if the program is
-/// another one, or if this agent cannot signal it.
+/// If the container's program is a shell that `signal` would kill immediately, pauses it and stops
+/// all other processes. Blocks until they have exited, and returns the shell. Returns `None` for
+/// other programs, or if this agent cannot signal the shell.
 fn stop_below_shell(tree: &Tree, signal: Signal) -> Option<Process> {
     let shell = Process::read(tree.first_process()?.pid)?;
     if !is_shell(&shell) || shell.handles(signal) || !shell.signal(Signal::STOP) {
@@ -63,12 +63,12 @@ fn stop_below_shell(tree: &Tree, signal: Signal) -> Option<Process> {
         }
         let is_first = signalled.is_empty();
         for process in others {
-            // As in the agent's own containers: the shell's process group, and then each process
-            // that has no parent to stop it.
+            // As in the agent's own containers, signal the shell's process group first, and then
+            // each process that has no parent left to stop it.
             let is_in_group = is_first && process.group == shell.group;
             let is_orphan = [tree.root, shell.pid].contains(&process.parent);
             if (is_in_group || is_orphan) && signalled.insert((process.pid, process.start_ticks)) {
-                // It may have ended.
+                // The process may already have exited.
                 let _ = process.signal(signal);
             }
         }
@@ -77,7 +77,8 @@ fn stop_below_shell(tree: &Tree, signal: Signal) -> Option<Process> {
     Some(shell)
 }
 
-/// Whether the process runs a shell. Its name would not tell: a script gives it its own.
+/// Whether the process runs a shell. The process name is unreliable, because it shows the name of
+/// the script.
 fn is_shell(process: &Process) -> bool {
     let program = std::fs::read_link(format!("/proc/{}/exe", process.pid));
     program.is_ok_and(|path| SHELLS.iter().any(|name| path.ends_with(name)))

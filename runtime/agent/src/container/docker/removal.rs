@@ -1,4 +1,4 @@
-//! Removes containers from Docker Engine, also those that a killed agent or engine has left.
+//! Removes containers from Docker Engine, including those left by a killed agent or engine.
 
 use super::{Docker, RESUME_PAUSE};
 use crate::container::launch::Containers;
@@ -7,20 +7,22 @@ use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often containers are removed that belong to no task.
+/// How often to remove containers that belong to no task.
 const ORPHANS_INTERVAL: Duration = Duration::from_secs(600);
 
 /// How long an agent that exits waits for the engine to remove the containers of ended tasks.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Containers {
-    /// Removes a task's container from the engine, in the background. It ends if it still runs.
+    /// Removes a task's container from the engine in the background, killing it if it is still
+    /// running.
     pub(in crate::container) fn remove_docker(&self, id: &str) {
         let Some(docker) = self.settings().docker.clone() else {
             return;
         };
         let was_requested = docker.requested.lock().remove(id);
-        // Lock this first, so that an agent that exits finds the container in one of the two.
+        // Lock `removals` first, so that an exiting agent finds the container in either `running`
+        // or `removals`.
         let mut removals = docker.removals.lock();
         let running = docker.running.lock().remove(id);
         let Some(running) = running else {
@@ -45,7 +47,8 @@ impl Containers {
         let Some(docker) = self.settings().docker.clone() else {
             return;
         };
-        // The end of a task is reported before its removal begins, and may have ended the agent.
+        // A task's exit is reported before its removal starts, and that report may have stopped the
+        // agent.
         let mut ended: BTreeSet<String> = docker.running.lock().keys().cloned().collect();
         for id in self.table().ids() {
             ended.remove(id.as_str());
@@ -99,7 +102,7 @@ impl Containers {
             let is_away = async { health.wait_for(Result::is_err).await.is_ok() };
             tokio::select! {
                 _ = tokio::time::timeout(ORPHANS_INTERVAL, is_away) => {}
-                // One search serves all requests that arrive during the pause.
+                // One search handles all requests that arrive during the pause.
                 () = docker.search.notified() => tokio::time::sleep(RESUME_PAUSE).await,
             }
         }
@@ -110,7 +113,7 @@ impl Docker {
     /// Deletes the records of containers that are not `known`.
     fn remove_records(&self, known: impl FnOnce() -> BTreeSet<String>) {
         let entries = fs::read_dir(&self.records).into_iter().flatten().flatten();
-        // List them first: a container is known before it has a record.
+        // List the records first: a container is always registered before its record is written.
         let paths: Vec<_> = entries.map(|entry| entry.path()).collect();
         let known = known();
         for path in paths {

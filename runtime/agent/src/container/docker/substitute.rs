@@ -11,7 +11,7 @@ use tepui_mesos::v1::{self, image, network_info};
 /// Checks that the agent can run images itself. `no_engine` says why the engine cannot be used.
 ///
 /// # Errors
-/// Names both reasons.
+/// The error lists both reasons.
 pub(super) fn is_possible(missing: &Missing, no_engine: &str) -> Result<(), String> {
     missing.get(&Ability::Images).map_or(Ok(()), |why| {
         Err(format!(
@@ -21,10 +21,10 @@ pub(super) fn is_possible(missing: &Missing, no_engine: &str) -> Result<(), Stri
     })
 }
 
-/// The same task, with its image in a container of the agent's own.
+/// Converts the task to run its image in one of the agent's own containers.
 ///
 /// # Errors
-/// When the description asks for something that only Docker Engine can do.
+/// If the description requires a feature that only Docker Engine has.
 pub(super) fn with_own_image(kind: &Kind) -> Result<Kind, String> {
     let info = kind.container.clone().unwrap_or_default();
     let docker = info.docker.as_deref().cloned();
@@ -110,7 +110,7 @@ fn with_parameters(
     Ok(run)
 }
 
-/// The field that asks for more than an image.
+/// The first field that requires Docker Engine, if any.
 fn needs_engine(docker: &DockerInfo) -> Option<&'static str> {
     let is_on_host = matches!(docker.network, None | Some(Network::Host));
     [

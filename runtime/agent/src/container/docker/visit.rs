@@ -30,7 +30,7 @@ impl Containers {
     /// name of its files.
     ///
     /// # Errors
-    /// When the container has ended, or the engine refuses.
+    /// When the container has exited, or the engine refuses.
     pub(in crate::container) fn visit_docker(
         &self,
         wanted: &LaunchRequest,
@@ -49,7 +49,7 @@ impl Containers {
             .as_ref()
             .and_then(|info| info.tty_info.as_ref());
         let size = terminal.map(|info| size_of(info.window_size.as_ref()));
-        // Do not give up when the start is cancelled: the program could not be ended then.
+        // Wait even if the launch is cancelled. Otherwise the program could not be killed.
         let visiting = running.visit(program, size.map(in_docker));
         let visited = Handle::current().block_on(visiting);
         let (visit, streams) = visited.map_err(|error| error.to_string())?;
@@ -73,7 +73,7 @@ impl Containers {
         );
         let (end, exited) = oneshot::channel();
         tokio::spawn(async move {
-            // The receiver is gone only while the agent ends.
+            // The receiver is gone only while the agent stops.
             let _ = end.send(visit.wait().await);
         });
         Ok(Started {
@@ -88,7 +88,7 @@ impl Containers {
         })
     }
 
-    /// Stores a program, so that the watchdog ends it if this agent dies.
+    /// Records a running program, so that the watchdog kills it if this agent dies.
     fn store_visit(
         &self,
         id: &str,
@@ -122,7 +122,7 @@ fn follow_size(visit: &Visit, size: spec::TerminalSize) -> Terminal {
     tokio::spawn(async move {
         while changes.changed().await.is_ok() {
             let size = *changes.borrow_and_update();
-            // The program may have ended.
+            // The program may have exited.
             let _ = visit.resize(in_docker(size)).await;
         }
     });

@@ -3,10 +3,10 @@
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 
-/// What the name of a file promises.
+/// The kind of archive that a file name indicates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Archive {
-    /// Any number of files.
+    /// An archive with any number of files.
     Files,
     /// A single compressed file.
     Gzip,
@@ -17,7 +17,7 @@ const ENDINGS: [&str; 8] = [
 ];
 
 impl Archive {
-    /// `None` for a file that is no archive.
+    /// `None` if the name is not that of an archive.
     pub(super) fn of(name: &str) -> Option<Archive> {
         match ENDINGS.iter().any(|ending| name.ends_with(ending)) {
             true => Some(Archive::Files),
@@ -32,7 +32,7 @@ pub(super) struct Extractor {
     pub(super) command: &'static [&'static str],
     /// The program that the host needs for this format.
     pub(super) needs: &'static str,
-    /// The highest exit status after which all files are there.
+    /// The highest exit status that still means that all files were extracted.
     pub(super) status_max: i32,
 }
 
@@ -50,13 +50,13 @@ const ZIP: Extractor = Extractor {
     // `unzip` cannot read from a pipe, so it needs the path of a file.
     command: &["unzip", "-o", "-q", "/proc/self/fd/0"],
     needs: "unzip",
-    // It warns of backslashes in names, of absolute names, and of bytes before the archive.
+    // Status 1 is a warning about backslashes, absolute names, or bytes before the archive.
     status_max: 1,
 };
 
 impl Extractor {
-    /// As in Mesos, the contents decide: servers and tools compress and decompress files without
-    /// renaming them. Does not move the file's position.
+    /// Detects the format from the file's contents, as Mesos does, because servers and tools
+    /// compress and decompress files without renaming them. Does not change the file position.
     pub(super) fn of(file: &File, name: &str) -> Extractor {
         let mut start = [0; 512];
         // If the file cannot be read, the program reports that.
@@ -68,14 +68,14 @@ impl Extractor {
         match start {
             // A plain archive starts with a name, which may look like any format.
             _ if start.get(257..262) == Some(b"ustar") => PLAIN,
-            // The second is the format of `compress`.
+            // The second magic number is that of `compress`.
             [0x1f, 0x8b | 0x9d, ..] => tar(&["tar", "-xzf", "-"], "gzip"),
             [b'B', b'Z', b'h', ..] => tar(&["tar", "-xjf", "-"], "bzip2"),
-            // The second is the format of `lzma`.
+            // The second magic number is that of `lzma`.
             [0xfd, b'7', b'z', b'X', b'Z', 0, ..] | [0x5d, 0, 0, ..] => {
                 tar(&["tar", "-xJf", "-"], "xz")
             }
-            // The second is a skippable frame, which `pzstd` writes first.
+            // The second magic number is a skippable frame, which `pzstd` writes first.
             [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => {
                 tar(&["tar", "--zstd", "-xf", "-"], "zstd")
             }

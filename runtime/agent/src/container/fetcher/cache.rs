@@ -1,9 +1,9 @@
-//! Files that several containers need, on the disk of the agent.
+//! The fetcher cache, which shares downloaded files between containers.
 //!
-//! A file belongs to one user and one address, as in Mesos. Fetches of the same file wait for each
-//! other, so that it is downloaded once. If the container that downloads it is destroyed, the next
-//! one that waits continues. When the cache is full, the files are deleted whose last use is the
-//! longest ago, but never one that is in use.
+//! As in Mesos, files are keyed by user and URL. Concurrent fetches of the same file wait for each
+//! other, so it is downloaded only once. If the downloading container is destroyed, the next waiter
+//! resumes the download. When the cache is full, the least recently used files are deleted, except
+//! those in use.
 
 use super::download::Partial;
 use parking_lot::Mutex;
@@ -15,10 +15,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::{Mutex as Turn, watch};
 
-/// The most files in the cache, however small they are.
+/// The maximum number of files in the cache, however small they are.
 const FILES_MAX: usize = 4_096;
 
-/// The files of an agent.
+/// An agent's cache of fetched files.
 #[derive(Debug)]
 pub(super) struct Cache {
     directory: PathBuf,
@@ -41,12 +41,13 @@ pub(super) type Key = (u32, String);
 struct Entry {
     file: Arc<CachedFile>,
     last_use: u64,
-    /// The file's share of the cache.
+    /// The cache space that is reserved for the file.
     bytes: u64,
 }
 
 impl Entry {
-    /// Only this table can give the file to another fetch, so nothing changes while it is locked.
+    /// Whether a fetch holds the file. Only this table hands out references, so the result stays
+    /// valid while it is locked.
     fn is_used(&self) -> bool {
         Arc::strong_count(&self.file) > 1
     }
@@ -59,21 +60,21 @@ pub(super) struct CachedFile {
     path: PathBuf,
     /// Locked by the fetch that downloads the file.
     pub(super) content: Turn<Content>,
-    /// How many bytes have arrived, and of how many. For the fetches that wait.
+    /// The bytes received and the total size, for the fetches that are waiting.
     pub(super) progress: watch::Sender<(u64, Option<u64>)>,
 }
 
-/// What is known about a file.
+/// The download state of a cached file.
 #[derive(Debug)]
 pub(super) enum Content {
-    /// It must be downloaded, or the rest of it.
+    /// All or part of the file still has to be downloaded.
     Missing(Option<Partial>),
-    /// It is complete, and has these permissions.
+    /// The download is complete, and the file has these permissions.
     Complete { mode: u32 },
-    /// It is too large for the cache.
+    /// The file is too large for the cache.
     TooLarge,
-    /// It could not be downloaded, for this reason. Only fetches that waited receive it: for later
-    /// ones there is a new entry.
+    /// The download failed for this reason. Only fetches that were already waiting see the error;
+    /// later ones get a new entry.
     Failed(String),
 }
 
@@ -145,12 +146,12 @@ impl Cache {
         true
     }
 
-    /// Corrects the space of a file that is complete.
+    /// Adjusts a completed file's reservation to its actual size.
     pub(super) fn settle(&self, file: &CachedFile, bytes: u64) {
         self.table.lock().grant(file, bytes);
     }
 
-    /// Deletes a file that could not be downloaded, or is damaged. The next fetch starts anew.
+    /// Deletes a file that is damaged or failed to download. The next fetch starts from scratch.
     pub(super) fn forget(&self, file: &CachedFile) {
         let mut table = self.table.lock();
         if table.entry(file).is_some() {
@@ -194,8 +195,8 @@ impl Table {
         }
     }
 
-    /// Deletes unused files, the one first whose last use is the longest ago, until there are so
-    /// many files and bytes less. If that is impossible, returns false and deletes none.
+    /// Deletes unused files, least recently used first, until the given number of files and bytes
+    /// is freed. If that is impossible, deletes nothing and returns false.
     fn evict(&mut self, files: usize, bytes: u64) -> bool {
         let mut unused: Vec<(u64, u64, Key)> = self
             .files
@@ -219,7 +220,7 @@ impl Table {
             return false;
         }
         for key in doomed {
-            tracing::debug!("deletes a file from the fetcher's cache");
+            tracing::debug!("deleting a file from the fetcher's cache");
             self.delete(key);
         }
         true
@@ -309,7 +310,7 @@ mod tests {
         let used = bench.add("used", 6).unwrap();
         drop(bench.add("unused", 4).unwrap());
         assert!(bench.add("large", 5).is_none());
-        // Nothing is deleted in vain.
+        // A reservation that cannot succeed deletes nothing.
         assert_eq!(bench.names(), ["large", "unused", "used"]);
         assert!(bench.add("small", 4).is_some());
         assert_eq!(bench.cache.clear_unused(), 4);
@@ -318,7 +319,7 @@ mod tests {
         assert_eq!(bench.cache.used_bytes(), 2);
         bench.cache.forget(&used);
         assert_eq!((bench.names().len(), bench.cache.used_bytes()), (0, 0));
-        // Its space may be given to others, but the fetch that has it can go on.
+        // The file's space may be reused, but the fetch that holds it can continue.
         assert!(!bench.cache.reserve(&used, 1));
     }
 

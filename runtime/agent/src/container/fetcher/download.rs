@@ -11,7 +11,7 @@ use std::io::{self, Seek, SeekFrom, Write};
 use tepui_http::{Failure, Http, Request, Response, Url};
 use tokio::time::sleep;
 
-/// Failures in a row count from anew after a request that received at least this many bytes.
+/// The count of consecutive failures resets after a request that received at least this many bytes.
 const PROGRESS_MIN: u64 = 1 << 20;
 
 const REDIRECTS_MAX: usize = 20;
@@ -43,7 +43,7 @@ pub(super) struct Partial {
 
 /// Why a transfer ended early.
 enum Interrupted {
-    /// The server or the network. The next request may succeed.
+    /// A server or network failure. The next request may succeed.
     Failure(Failure),
     Ended(FetchError),
 }
@@ -60,7 +60,7 @@ impl From<FetchError> for Interrupted {
     }
 }
 
-#[allow(clippy::needless_pass_by_value)] // As `map_err` calls it.
+#[allow(clippy::needless_pass_by_value)] // `map_err` passes the error by value.
 fn cannot_write(error: io::Error) -> FetchError {
     FetchError::Failed(format!("cannot write the file: {error}"))
 }
@@ -139,7 +139,7 @@ impl Partial {
             return Err(response.interruption(reason).into());
         }
         if response.status != StatusCode::OK {
-            let reason = format!("the answer is {}", response.status);
+            let reason = format!("the server returned {}", response.status);
             return Err(response.failure(&reason).into());
         }
         let emptied = self.file.set_len(0).and_then(|()| self.file.rewind());
@@ -153,15 +153,15 @@ impl Partial {
     }
 }
 
-/// Identifies the version of a file. `None` if the server has no reliable name for it.
+/// The validator that identifies the version of a file. `None` if the server sent no reliable one.
 fn version(response: &Response) -> Option<HeaderValue> {
     let tag = response.headers.get(ETAG);
     let tag = tag.filter(|tag| !tag.as_bytes().starts_with(b"W/"));
     tag.or(response.headers.get(LAST_MODIFIED)).cloned()
 }
 
-/// Downloads a file, or what is missing of it. Repeats requests that failed for a reason that may
-/// pass. Blocks while it writes to the disk.
+/// Downloads a file, or resumes a partial download. Retries after temporary failures. Blocks while
+/// writing to disk.
 pub(super) async fn download(
     http: &Http,
     address: &Address,
@@ -227,7 +227,7 @@ async fn follow(http: &Http, address: &Address, headers: &HeaderMap) -> Result<R
         request.headers.insert(AUTHORIZATION, login.clone());
     }
     let response = http.follow(&address.url, &request, REDIRECTS_MAX).await?;
-    response.ok_or_else(|| Failure::permanent(&address.url, "it redirects in a circle"))
+    response.ok_or_else(|| Failure::permanent(&address.url, "it redirects in a loop"))
 }
 
 #[cfg(test)]

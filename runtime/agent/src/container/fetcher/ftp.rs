@@ -1,5 +1,5 @@
-//! Files that other programs download: `curl` those from FTP servers, and Hadoop's client all that
-//! the agent has no other way to fetch.
+//! Downloads through external programs: `curl` for FTP, and the Hadoop client for any other scheme
+//! that the agent does not support.
 
 use super::download::Partial;
 use super::programs::Files;
@@ -37,7 +37,7 @@ impl Fetch {
                 "--silent",
                 "--show-error",
                 "--fail",
-                // Brackets are part of a name.
+                // Treat brackets in the URL literally.
                 "--globoff",
                 "--proto",
                 "=ftp,ftps",
@@ -67,13 +67,13 @@ impl Fetch {
                 0 => return Ok(()),
                 status if TEMPORARY.contains(&status) && failures < ATTEMPTS => {
                     let pause = Timeouts::default().pause(failures, None);
-                    observer.failed(&format!("curl ended with status {status}"), pause);
+                    observer.failed(&format!("curl exited with status {status}"), pause);
                     sleep(pause).await;
                 }
-                // The sandbox' `stderr` has the error of `curl`.
+                // The error message of `curl` is in the sandbox's `stderr`.
                 status => {
                     return Err(FetchError::Failed(format!(
-                        "curl ended with status {status} ({failures} attempts)"
+                        "curl exited with status {status} ({failures} attempts)"
                     )));
                 }
             }
@@ -108,8 +108,8 @@ impl Fetch {
     }
 }
 
-/// A file in memory that names the address. There may be a password in it, and all users can read
-/// command lines.
+/// An in-memory config file that passes the URL to `curl`. The URL may contain a password, and all
+/// users can read command lines.
 fn configuration(url: &str) -> Result<File, String> {
     // A line break would start another option.
     if url.contains(char::is_control) {

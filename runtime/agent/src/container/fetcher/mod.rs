@@ -32,7 +32,7 @@ use tepui_http::{Http, Proxies, Timeouts, connector};
 /// The size of the largest file that is fetched. A larger one makes the fetch fail.
 const FILE_BYTES_MAX: u64 = 64 << 30;
 
-/// A request is sent this many times, unless one of them receives much of the file.
+/// The maximum number of attempts. The count resets when an attempt makes enough progress.
 const ATTEMPTS: u32 = 6;
 
 /// How an agent fetches files.
@@ -40,11 +40,11 @@ const ATTEMPTS: u32 = 6;
 pub struct Options {
     /// The directory of the cache, used by one agent only. It is emptied at the start.
     pub cache_dir: PathBuf,
-    /// The most bytes in the cache. Zero disables it.
+    /// The maximum number of bytes in the cache. Zero disables it.
     pub cache_bytes: u64,
     /// A download fails if it receives less than one byte per second for this long.
     pub stall_timeout: Duration,
-    /// Where relative paths start. `None` rejects them.
+    /// The base directory for relative paths. With `None`, they are rejected.
     pub frameworks_home: Option<PathBuf>,
     /// Where Hadoop is installed. `None` searches for its program.
     pub hadoop_home: Option<PathBuf>,
@@ -54,7 +54,8 @@ pub struct Options {
 pub struct Fetcher {
     options: Options,
     cache: Cache,
-    /// Made for the first request: reading the host's certificates takes some milliseconds.
+    /// Created on the first request, because loading the host's certificates takes a few
+    /// milliseconds.
     http: OnceLock<Result<Http, String>>,
 }
 
@@ -81,7 +82,7 @@ impl Fetcher {
         })
     }
 
-    /// How many bytes the cache may have, and how many it has.
+    /// The capacity of the cache and its current usage, in bytes.
     #[must_use]
     pub fn cache_bytes(&self) -> (u64, u64) {
         (self.options.cache_bytes, self.cache.used_bytes())
@@ -116,7 +117,7 @@ impl Fetcher {
 /// Why a file could not be fetched.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum FetchError {
-    /// The cache has no room for it: fetch it without the cache.
+    /// The file does not fit in the cache, and must be fetched directly.
     NoRoom,
     /// Anything else, as a message.
     Failed(String),
@@ -130,10 +131,10 @@ impl From<String> for FetchError {
 
 /// Receives what happens while a file is fetched.
 trait Observer {
-    /// The file will have this many bytes, or more. An error ends the fetch.
+    /// Announces that the file will have at least this many bytes. An error cancels the fetch.
     fn reserve(&mut self, bytes: u64) -> Result<(), FetchError>;
 
-    /// So many bytes have arrived, of so many if that is known.
+    /// Reports the bytes received so far, and the total size if it is known.
     fn received(&mut self, bytes: u64, total: Option<u64>);
 
     /// An attempt failed, and the next one follows after a pause.

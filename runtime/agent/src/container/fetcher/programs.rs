@@ -32,7 +32,7 @@ const OF_CURL: [&str; 8] = [
     "curl_ca_bundle",
 ];
 
-/// The starts of the variables that are meant for the agent itself, from its operator or systemd.
+/// The prefixes of variables that the operator or systemd sets for the agent itself.
 const OF_AGENT: [&str; 6] = [
     "TEPUI_",
     "MESOS_",
@@ -42,13 +42,13 @@ const OF_AGENT: [&str; 6] = [
     "WATCHDOG_",
 ];
 
-/// Whether a program inherits a variable of the agent. It may contain a password.
+/// Whether a program inherits one of the agent's variables, which may contain passwords.
 fn inherits(program: &str, name: &str) -> bool {
     match program.rsplit('/').next() {
         _ if name == "PATH" => true,
         Some("curl") => OF_CURL.contains(&name.to_lowercase().as_str()),
-        // As in Mesos: each of its file systems has variables of its own, and its settings can
-        // refer to any other.
+        // As in Mesos, Hadoop inherits almost everything: each of its file systems has its own
+        // variables, and its settings can refer to any variable.
         Some("hadoop") => !OF_AGENT.iter().any(|start| name.starts_with(start)),
         _ => false,
     }
@@ -79,17 +79,18 @@ pub(super) struct Files {
     pub(super) input: Option<File>,
     /// The sandbox's user becomes the owner of this file.
     pub(super) output: Option<File>,
-    /// Whether it may write other files only in the sandbox.
+    /// Whether the program may create or modify files only in the sandbox.
     pub(super) is_fenced: bool,
 }
 
-/// What a program may use. The files of a small task may still be large archives.
+/// The resource limits of a fetcher program. They do not depend on the task, because a small task
+/// may have large archives.
 const RESOURCES: &str = "cpus:1;mem:512";
 
-/// How long the processes of a program may take to end.
+/// How long the processes of a program may take to exit.
 const END_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The cgroup of a program. Nothing is left in it when it is dropped.
+/// The cgroup of a program. Dropping it kills all processes in the cgroup.
 struct Confined {
     run_dir: RunDir,
     id: String,
@@ -100,7 +101,7 @@ impl Confined {
     fn new(fetch: &Fetch) -> Result<Confined, String> {
         let id = token();
         let root = fetch.isolation.cgroups_root();
-        // The next agent ends the program if this one dies.
+        // Record the program, so that the next agent kills it if this agent dies.
         fetch.run_dir.announce(&id, root)?;
         let mut confined = Confined {
             run_dir: fetch.run_dir.clone(),
@@ -108,7 +109,7 @@ impl Confined {
             group: None,
         };
         let resources = Resources::parse(RESOURCES, &Role::any());
-        let share = Share::from(resources.expect("a constant that reads"));
+        let share = Share::from(resources.expect("the constant is valid"));
         confined.group = fetch.isolation.group(&confined.id, None, Some(&share))?;
         Ok(confined)
     }
@@ -120,7 +121,7 @@ impl Drop for Confined {
         let mut ended = group.map(|group| group.end(END_TIMEOUT).and_then(|()| group.remove()));
         match ended.find_map(Result::err) {
             // The next agent tries again.
-            Some(error) => tracing::warn!("a program that fetched files is left: {error}"),
+            Some(error) => tracing::warn!("cannot clean up a fetcher program: {error}"),
             None => self.run_dir.forget(&self.id),
         }
     }
@@ -132,15 +133,15 @@ struct KillOnDrop(Option<Pid>);
 impl Drop for KillOnDrop {
     fn drop(&mut self) {
         if let Some(pid) = self.0 {
-            // The program may have ended already.
+            // The program may have exited already.
             let _ = kill_process(pid, Signal::KILL);
         }
     }
 }
 
 impl Fetch {
-    /// Runs a program in the sandbox, and returns its exit status. Its error output goes to the
-    /// sandbox's `stderr`, as in Mesos.
+    /// Runs a program in the sandbox, and returns its exit status. Its stderr goes to the sandbox's
+    /// `stderr`, as in Mesos.
     pub(super) async fn run(&self, arguments: &[&str], files: Files) -> Result<ExitStatus, String> {
         let program = arguments.first().copied().unwrap_or_default();
         let errors = open_output(&self.sandbox.join("stderr"), &self.user)?;
@@ -193,12 +194,12 @@ impl Fetch {
         wait(launch.report, &self.stop)?;
         let status = child.exited.await;
         running.0 = None;
-        status.map_err(|_| format!("{program} ended; its status is not known"))
+        status.map_err(|_| format!("{program} exited with an unknown status"))
     }
 
-    /// Hides the other sandboxes and all volumes from a program. It runs on the host with the
-    /// rights of its user, and all containers with images have the same one. The sandbox takes the
-    /// place of these directories.
+    /// Hides other sandboxes and all volumes from a program, by mounting its own sandbox over those
+    /// directories. The program runs on the host as the sandbox's user, which all containers with
+    /// images share.
     fn confine(&self, mut spec: ContainerSpec) -> ContainerSpec {
         if self.isolation.support().of(Part::Mounts).is_ok() {
             if self.isolation.hides_files() {
@@ -210,7 +211,8 @@ impl Fetch {
                 spec.mounts.push(Mount::Bind(Bind {
                     source: PathBuf::from(OWN_SANDBOX),
                     target: target.clone(),
-                    // One archive may have a link to the host, and the next one a file behind it.
+                    // One archive could create a symlink to the host, and the next could write
+                    // through it.
                     disables_links: true,
                     ..Bind::default()
                 }));
@@ -220,12 +222,12 @@ impl Fetch {
         spec
     }
 
-    /// As [`Fetch::run`], for programs that must succeed.
+    /// Like [`Fetch::run`], for programs that must succeed.
     pub(super) async fn succeed(&self, arguments: &[&str], files: Files) -> Result<(), String> {
         let program = arguments.first().copied().unwrap_or_default();
         match self.run(arguments, files).await? {
             0 => Ok(()),
-            status => Err(format!("{program} ended with status {status}")),
+            status => Err(format!("{program} exited with status {status}")),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Tells the owner of a sandbox about slow downloads.
+//! Reports the progress of slow downloads in the sandbox.
 
 use super::{FILE_BYTES_MAX, FetchError, Observer};
 use std::fs::File;
@@ -32,12 +32,12 @@ impl Lines {
     }
 
     fn write(&mut self, text: &str) {
-        // The sandbox's disk may be full. The fetch fails then by itself.
+        // The sandbox's disk may be full, in which case the fetch fails anyway.
         let _ = writeln!(self.output, "Fetching {}: {text}", self.uri);
         self.next = Instant::now() + LINES_PAUSE;
     }
 
-    /// Writes a line about what happens, unless the last one is recent.
+    /// Writes a progress line, unless one was written recently.
     pub(super) fn progress(&mut self, bytes: u64, total: Option<u64>) {
         if Instant::now() >= self.next {
             let seconds = self.began.elapsed().as_secs();

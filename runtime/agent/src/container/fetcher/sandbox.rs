@@ -24,7 +24,7 @@ use tepui_http::split_login;
 use tepui_mesos::v1::command_info::Uri;
 use tokio::sync::MutexGuard;
 
-/// How much is copied from the cache before the fetch can be cancelled.
+/// How many bytes to copy from the cache between checks for cancellation.
 const COPIED_BYTES: u64 = 8 << 20;
 
 /// A fetch into one sandbox.
@@ -62,23 +62,24 @@ impl Fetch {
     /// Fetches all files, one after another. Blocks, so it must not run on a thread of the runtime.
     ///
     /// # Errors
-    /// Says which file could not be fetched, and why. Files that were fetched before it stay.
+    /// The error explains which file could not be fetched, and why. Files that were fetched before
+    /// it stay.
     pub(in crate::container) fn fetch(&self, uris: &[Uri]) -> Result<(), String> {
         let mut shown = String::new();
-        // One guard for all files, because it lists the whole sandbox at its end.
+        // Use one guard for all files, because the guard lists the whole sandbox when it finishes.
         let all = self.room.guard(async {
             for uri in uris {
                 let value = uri.value.as_deref().unwrap_or_default();
                 // The message may be shown to other users: it must not contain a password.
                 shown = split_login(value).0;
                 self.fetch_one(uri, value, &shown).await?;
-                // Let the guard measure, also if no file has to be waited for.
+                // Yield so that the guard can measure, even if no file required waiting.
                 tokio::task::yield_now().await;
             }
             Ok(())
         });
         let fetched = self.stop.unless_requested(all)?;
-        // Mesos uses the same words. Recordings hide what follows them.
+        // This prefix matches Mesos' message. The recorder redacts everything after it.
         fetched.map_err(|error| format!("Failed to fetch '{shown}': {error}"))
     }
 
@@ -91,7 +92,7 @@ impl Fetch {
         let home = self.fetcher.options.frameworks_home.as_deref();
         let source = Source::parse(value, home)?;
         if let Source::Host(path) = &source {
-            // A link may be changed after this check. So the files are also hidden from `cat`.
+            // A symlink could change after this check, so the files are also hidden from `cat`.
             let real = path.canonicalize().unwrap_or_else(|_| path.clone());
             self.isolation.allow_path(&real)?;
         }
@@ -155,8 +156,8 @@ impl Fetch {
         }
     }
 
-    /// Returns the file from the cache. Downloads it first, if no other container has done so.
-    /// `None` if the cache has no room for it.
+    /// Returns the file from the cache, downloading it first if necessary. `None` if the file does
+    /// not fit in the cache.
     async fn through_cache(
         &self,
         value: &str,
@@ -171,7 +172,7 @@ impl Fetch {
         if let Content::Missing(partial) = &mut *content {
             let received = self.receive_cached(&entry, partial, source, lines).await;
             if received.is_err() && self.stop.is_requested() {
-                // The next container that needs the file continues.
+                // The next container that needs the file resumes the download.
                 return Err(String::from(DESTROYED));
             }
             *content = match received {
@@ -199,7 +200,7 @@ impl Fetch {
                 _entry: entry,
             })),
             Err(error) => {
-                // Another program has deleted it, for example one that tidies up.
+                // Another program, such as a cleanup job, has deleted the file.
                 tracing::warn!(%error, "cannot open a cached file");
                 self.fetcher.cache.forget(&entry);
                 Ok(None)
@@ -215,7 +216,7 @@ impl Fetch {
         source: &Source,
         lines: &mut Lines,
     ) -> Result<u32, FetchError> {
-        // A download that another container has begun continues. Programs cannot do so.
+        // Resume a download that another container started. External programs cannot resume.
         let partial = match unfinished {
             Some(partial) if matches!(source, Source::Http(_)) => partial,
             _ => {
@@ -259,7 +260,7 @@ impl Fetch {
                 match (0..=extractor.status_max).contains(&status) {
                     true => Ok(()),
                     false => Err(format!(
-                        "{} ended with status {status}",
+                        "{} exited with status {status}",
                         extractor.command[0]
                     )),
                 }

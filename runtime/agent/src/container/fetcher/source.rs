@@ -79,7 +79,7 @@ pub(super) fn base_name(value: &str) -> Option<&str> {
 /// block the fetch forever.
 pub(super) fn size_of(path: &Path) -> Result<u64, String> {
     match fs::metadata(path) {
-        Ok(found) if !found.is_file() => Err(String::from("it is no plain file")),
+        Ok(found) if !found.is_file() => Err(String::from("it is not a regular file")),
         Ok(found) => Ok(found.len()),
         Err(error) => Err(error.to_string()),
     }

@@ -55,7 +55,7 @@ impl<'a> Target<'a> {
         }
         let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
         let created = openat(&self.around, name, flags, Mode::RUSR | Mode::WUSR).and_then(|file| {
-            // The agent's umask is for its own files.
+            // Set the mode explicitly, because the agent's umask must not apply to a task's files.
             fchmod(&file, Mode::from_raw_mode(mode & 0o755 | 0o600))?;
             Ok(File::from(file))
         });

@@ -1,5 +1,5 @@
-//! The parts of NVIDIA's driver that programs need: device files, and libraries whose version is
-//! that of the host's kernel module. Written from NVIDIA's documents, and not tried with a GPU.
+//! The parts of NVIDIA's driver that programs need: device files, and libraries that match the
+//! host's kernel module. This follows NVIDIA's documentation, and is untested on a real GPU.
 
 use super::file_of;
 use std::collections::BTreeMap;
@@ -61,7 +61,7 @@ fn make(device: &Path, arguments: &[&str]) {
     if device.exists() {
         return;
     }
-    // The device shows whether this has worked.
+    // Ignore the result: the existence of the device file shows whether this worked.
     let _ = Command::new("nvidia-modprobe")
         .args(arguments)
         .stdin(Stdio::null())
@@ -102,7 +102,7 @@ pub(in crate::container) fn add_driver(spec: &mut ContainerSpec) {
                 ..Bind::default()
             })
         }));
-        // The last variable of a name counts.
+        // If a variable is set more than once, the last value wins.
         let environment = &mut spec.program.environment;
         match environment.iter_mut().rfind(|(name, _)| name == variable) {
             Some((_, value)) if value.split(':').any(|one| one == directory) => {}

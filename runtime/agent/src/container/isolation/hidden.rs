@@ -22,7 +22,7 @@ impl Isolation {
         self.has(Isolator::PrivateFiles) && self.has(Isolator::PidNamespace)
     }
 
-    /// Logs once what the tasks of a secure cluster can reach nevertheless.
+    /// Logs, once, which private files the tasks of a secure cluster can still access.
     pub fn warn_of_exposure(&self) {
         static WARNED: AtomicBool = AtomicBool::new(false);
         if !secure::is_on() || WARNED.swap(true, Ordering::Relaxed) {
@@ -42,7 +42,8 @@ impl Isolation {
         if geteuid().is_root() && !self.can_hide() {
             tracing::warn!(
                 "tasks can read the files and secrets of other tasks with the same user: hiding \
-                 them needs pid_namespace and private_files. 'tepui doctor' prints the cure"
+                 them needs pid_namespace and private_files. Run 'tepui doctor' to see how to \
+                 fix this"
             );
         }
     }
@@ -71,8 +72,8 @@ impl Isolation {
         match all.find(|hidden| path.starts_with(hidden) || hidden.starts_with(path)) {
             None => Ok(()),
             Some(hidden) => Err(format!(
-                "tasks of a secure cluster may not reach {}: choose a path that is neither in it \
-                 nor around it",
+                "tasks of a secure cluster may not reach {}: choose a path that is neither \
+                 inside it nor a parent of it",
                 hidden.display()
             )),
         }
@@ -83,12 +84,12 @@ impl Isolation {
     pub(in crate::container) fn mount_point(&self, path: &Path) -> Option<PathBuf> {
         let hidden = self.hidden();
         let is_hidden = |path: &PathBuf| hidden.iter().any(|directory| path.starts_with(directory));
-        // The links in a hidden directory are hidden too, so only those on the way to it count.
+        // Symlinks inside a hidden directory are hidden too, so resolve only those that lead to it.
         let given = Some(path.to_owned()).filter(is_hidden);
         given.or_else(|| path.canonicalize().ok().filter(is_hidden))
     }
 
-    /// The mounts that hide the files. They have these mount points.
+    /// The mounts that hide the private files, with empty directories at the given mount points.
     pub(in crate::container) fn covers(&self, points: &[PathBuf]) -> Vec<Mount> {
         let cover = |target: PathBuf| {
             let below = points.iter().flat_map(|point| point.strip_prefix(&target));

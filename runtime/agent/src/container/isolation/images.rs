@@ -1,4 +1,4 @@
-//! Whether the agent runs images, and who their root is on the host.
+//! Decides whether the agent can run images, and which host user their root maps to.
 
 use super::{Isolation, Isolator};
 use crate::container::privileges::IDS;
@@ -11,7 +11,7 @@ impl Isolation {
     /// Checks that the host can run images, with as much protection as the operator requires.
     ///
     /// # Errors
-    /// Names what is missing, and the flag that accepts the loss.
+    /// The error lists what is missing, and the flag that accepts the loss.
     pub(crate) fn allows_images(&self) -> Result<(), String> {
         self.support
             .of(Part::Overlay)
@@ -19,7 +19,7 @@ impl Isolation {
         self.support
             .of(Part::Users)
             .map_err(|error| error.to_string())?;
-        // Tasks that may be root anyway gain nothing by it.
+        // If tasks may run as root anyway, a user namespace adds no protection.
         if self.trusts_tasks() || self.options.off.contains(&Isolator::UserNamespace) {
             return Ok(());
         }
@@ -37,11 +37,11 @@ impl Isolation {
         set_root(spec, self.has(Isolator::UserNamespace));
     }
 
-    /// Gives a program the root of the container with the process `pid`. An agent with other flags
-    /// may have started that container.
+    /// Gives a joining program the same root user as the container of process `pid`. That container
+    /// may have been started by an agent with different flags.
     pub(in crate::container) fn follow_root(&self, spec: &mut ContainerSpec, pid: u32) {
-        // The process enters its user namespace only when the container is complete, and then drops
-        // its capabilities. So look at those first.
+        // The process enters its user namespace only once the container is set up, and drops its
+        // capabilities after that. So check the capabilities first.
         if !has_dropped_capabilities(pid).unwrap_or(false) {
             return self.limit_root(spec);
         }

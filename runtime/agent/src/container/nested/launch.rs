@@ -28,7 +28,7 @@ const NOT_IN_DOCKER: &str = "the task runs in Docker Engine, which has no nested
 struct Place {
     user: Arc<User>,
     sandbox: PathBuf,
-    /// Another path to it, which is valid as long as this value exists.
+    /// A safe path to the open sandbox, valid as long as this value exists.
     inside: PathBuf,
     _opened: OwnedFd,
 }
@@ -46,8 +46,8 @@ impl Nested {
         }
     }
 
-    /// The files of the container around the container `name`. `None` for a standalone container,
-    /// and in an executor without processes.
+    /// The PID file of the parent of the container `name`. `None` for a standalone container, or if
+    /// the parent is an executor without processes.
     fn around(&self, name: &[String]) -> Result<Option<PidFile>, String> {
         let [around @ .., _] = name else {
             return Ok(None);
@@ -59,7 +59,8 @@ impl Nested {
         PidFile::read(&self.containers.settings().run_dir.pid_file(&id))
     }
 
-    /// Makes the sandbox of a container. `has_root` tells whether it has its own root file system.
+    /// Creates a container's sandbox. `has_root` is whether the container has its own root file
+    /// system.
     fn prepare(&self, wanted: &LaunchRequest, has_root: bool) -> Result<Place, String> {
         let settings = self.containers.settings();
         let own = wanted.name.last().ok_or("it has no name")?;
@@ -71,8 +72,8 @@ impl Nested {
             .enter(around)
             .map_err(|error| format!("cannot open {}: {error}", around.display()))?;
         let opened = create_inner(&opened, own, &user)?;
-        // Tasks in the containers around it may replace the directories on the way to its sandbox
-        // at any time, so use the directory that is open already.
+        // Tasks in the parent containers can replace the directories on the path to the sandbox at
+        // any time, so use the directory that is already open.
         let sandbox = inner_path(around, own);
         let inside = path_of(&opened);
 
@@ -160,8 +161,8 @@ impl Nested {
     }
 }
 
-/// Whether a session enters the container around it. One that asks for its own image, volumes or
-/// anything else has a container of its own.
+/// Whether a session joins its parent container. A session that requests its own image, volumes or
+/// other settings gets a separate container.
 fn is_visit(wanted: &LaunchRequest) -> bool {
     let rest = wanted.container.as_ref().map(|info| v1::ContainerInfo {
         r#type: None,

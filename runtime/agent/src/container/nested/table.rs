@@ -15,9 +15,9 @@ use tepui_core::access::Launch;
 use tepui_core::ids::ContainerId;
 use tokio::sync::watch;
 
-/// The most containers in the table. Those that have ended count until they are removed. When the
-/// table is full, a new container replaces the oldest nested one that has ended, or is refused if
-/// there is none.
+/// The maximum number of containers in the table. Those that have ended count until they are
+/// removed. When the table is full, a new container replaces the oldest nested one that has ended,
+/// or is refused if there is none.
 const CONTAINERS_MAX: usize = 10_000;
 
 /// One container that was started.
@@ -28,18 +28,18 @@ pub(in crate::container) struct Entry {
     pub(super) began: Instant,
     pub(in crate::container) ended: watch::Receiver<Option<Ended>>,
     pub(super) session: Option<Session>,
-    /// What it may use, if it has limits of its own.
+    /// The container's resources, if it has its own limits.
     pub(in crate::container) share: Option<Share>,
-    /// Whether it belongs to a task.
+    /// Whether the container belongs to a task.
     pub(super) is_task: bool,
-    /// The name of its files.
+    /// The host-wide ID that names the container's files in the run directory.
     pub(in crate::container) id: String,
-    /// The rights that a client needed to start it.
+    /// The permissions that were required to launch the container.
     pub(super) needs: Arc<Launch>,
 }
 
 impl Entry {
-    /// Whether the container has ended, with all its processes.
+    /// Whether the container has exited, with all its processes.
     pub(in crate::container) fn has_ended(&self) -> bool {
         self.ended.borrow().is_some()
     }
@@ -48,15 +48,15 @@ impl Entry {
 /// The stage that a container has reached.
 #[derive(Debug)]
 enum Stage {
-    /// The container has no process yet. If it is stopped now, the thread that starts it cancels
-    /// the start and ends this stage.
+    /// The container has no process yet. If it is stopped now, the launching thread cancels the
+    /// launch and removes this entry.
     Starting(Stop),
     /// No container has this name. The sandbox of an earlier one with this name is being deleted.
     Deleting,
     /// The container's first process runs.
     Running(Entry),
-    /// The container's first process has ended, and the others are being ended. No container can be
-    /// started in it any more.
+    /// The container's first process has exited, and the others are being killed. No more
+    /// containers can start inside it.
     Ending(Entry),
 }
 
@@ -88,7 +88,7 @@ impl NestedTable {
         found.ok_or(NestedError::Unknown)
     }
 
-    /// A container that has not ended.
+    /// A container that has not exited.
     pub(in crate::container) fn living(&self, name: &[String]) -> Option<Entry> {
         self.get(name).ok().filter(|entry| !entry.has_ended())
     }
@@ -120,8 +120,8 @@ impl NestedTable {
         Some(matches!(stage, Stage::Running(_)))
     }
 
-    /// As [`NestedTable::get`], for a container that must end. If it has no process yet, cancels
-    /// its start and returns `None`.
+    /// Like [`NestedTable::get`], for a container that is to be killed. If it has no process yet,
+    /// cancels its launch and returns `None`.
     pub(super) fn stop(&self, name: &[String]) -> Result<Option<Entry>, NestedError> {
         match self.stages().get(name) {
             None | Some(Stage::Deleting) => Err(NestedError::Unknown),
@@ -178,8 +178,8 @@ impl NestedTable {
         Some(done)
     }
 
-    /// Adds a container under its reserved name. Returns false if it was stopped meanwhile: then
-    /// the caller must end it.
+    /// Adds a container under its reserved name. Returns false if it was stopped in the meantime:
+    /// then the caller must end it.
     #[must_use]
     pub(super) fn fill(&self, name: &[String], entry: &Entry) -> bool {
         let mut stages = self.stages();
@@ -191,7 +191,7 @@ impl NestedTable {
         !is_stopped
     }
 
-    /// Records that the first process of a container has ended, so that no more containers are
+    /// Records that the first process of a container has exited, so that no more containers are
     /// started in it. Returns the processes of all containers nested in it, innermost first.
     pub(super) fn end(&self, name: &[String]) -> Vec<Tree> {
         let mut trees = Vec::new();
@@ -210,7 +210,7 @@ impl NestedTable {
         trees
     }
 
-    /// Removes an ended container, and those nested in it.
+    /// Removes an exited container, and those nested in it.
     pub(super) fn remove(&self, name: &[String]) {
         let mut stages = self.stages();
         stages.retain(|other, stage| !other.starts_with(name) || stage.entry().is_none());
@@ -255,8 +255,8 @@ fn is_within(name: &[String], executor: &ContainerId) -> bool {
     name.first().is_some_and(|first| first == executor.as_str())
 }
 
-/// The ended nested container that was started first. It makes room for a new one: a long-running
-/// executor may have thousands of them that no client removes.
+/// The oldest nested container that has exited, which is evicted when the table is full. A
+/// long-running executor can accumulate thousands that no client removes.
 fn oldest_that_ended(stages: &BTreeMap<Name, Stage>) -> Option<Name> {
     let nested = stages.iter().filter(|(name, _)| name.len() > 1);
     let ended = nested.filter_map(|(name, stage)| {
@@ -270,7 +270,7 @@ fn oldest_that_ended(stages: &BTreeMap<Name, Stage>) -> Option<Name> {
 mod tests {
     use super::*;
 
-    /// Clients take "it exists" as success.
+    /// The error must not be `Exists`, which clients treat as success.
     #[test]
     fn a_container_is_refused_while_its_old_sandbox_is_deleted() {
         let table = NestedTable::default();

@@ -1,6 +1,6 @@
-//! The file `.stdout.index` of a sandbox, which tells where each offset of the output is. The task
-//! can replace it and all other files at any time, so links are never followed, and an invalid
-//! index counts as missing.
+//! The file `.stdout.index` in a sandbox, which maps output offsets to files. The task can replace
+//! any of these files at any time, so symlinks are never followed, and an invalid index is treated
+//! as missing.
 
 use super::limits::OLD_FILES_MAX;
 use rustix::fs::{
@@ -11,7 +11,7 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::fd::OwnedFd;
 
-/// An index with the most old files is half as long.
+/// The size limit of an index file, twice what the maximum number of old files requires.
 const INDEX_BYTES_MAX: u64 = 16 << 10;
 
 /// With larger offsets, the sum of an offset and a file's length could overflow.
@@ -24,10 +24,11 @@ pub(super) struct Index {
     pub(super) moved: u64,
     /// How many bytes at the start of the current file are part of `moved`.
     pub(super) stale: u64,
-    /// Whether the stale bytes are a hole that is about to be cut out. That step and a change of
-    /// the index cannot be atomic together, so the file itself tells whether it has happened.
+    /// Whether the stale bytes are a hole that is about to be cut out. Cutting the hole and
+    /// updating the index cannot be done atomically, so readers inspect the file to see whether it
+    /// has happened.
     pub(super) is_collapsing: bool,
-    /// The old files, newest first. They have the output before `moved`, without a gap.
+    /// The rotated files, newest first. Together they contain the output just before `moved`.
     pub(super) old: Vec<OldFile>,
 }
 
@@ -82,7 +83,7 @@ impl Stream<'_> {
     }
 
     pub(super) fn remove(self, name: &str) {
-        // It is usually missing.
+        // The file usually does not exist, so ignore errors.
         let _ = unlinkat(self.directory, name, AtFlags::empty());
     }
 

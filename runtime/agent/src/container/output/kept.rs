@@ -135,7 +135,8 @@ fn too_fast() -> io::Error {
 fn open_old(stream: Stream<'_>, index: &Index) -> Vec<(Range<u64>, File)> {
     let mut end = index.moved;
     let opened = index.old.iter().enumerate().map_while(|(place, old)| {
-        // The index is stored before the files are renamed. In this order, a rename cannot hide it.
+        // The index is stored before the files are renamed, so try the old name first. In this
+        // order, a concurrent rename cannot make the file be missed.
         let file = [place, place + 1].into_iter().find_map(|number| {
             let name = old_name(stream.name, number);
             let file = stream.open(&name, OFlags::RDONLY).ok()?;
@@ -151,7 +152,8 @@ fn open_old(stream: Stream<'_>, index: &Index) -> Vec<(Range<u64>, File)> {
     opened
 }
 
-/// Appends what `file` has of the `wanted` offsets. It has `offsets`, from `position` on.
+/// Appends the part of the `wanted` range that `file` contains. The file holds the output at
+/// `offsets`, starting at `position`.
 fn append(
     bytes: &mut Vec<u8>,
     file: &File,
@@ -169,7 +171,8 @@ fn append(
     file.read_exact_at(&mut bytes[before..], position + (start - offsets.start))
 }
 
-/// How much output the stream `name` of a sandbox had, and at most `length` bytes of its end.
+/// Returns the total length of the stream `name` in a sandbox, and up to `length` of its last
+/// bytes.
 pub(in crate::container) fn end_of(
     directory: &OwnedFd,
     name: &str,

@@ -7,7 +7,7 @@ use tepui_mesos::bytes;
 /// File systems cut only whole blocks out of a file.
 const BLOCK_BYTES: u64 = 4096;
 
-/// The most old files of one stream. A reader opens all of them.
+/// The maximum number of old files of one stream. A reader opens all of them.
 pub(super) const OLD_FILES_MAX: usize = 100;
 
 /// The limit of `stdout` or of `stderr`.
@@ -22,10 +22,10 @@ pub struct Limit {
 /// What an agent's flags set.
 #[derive(Clone, Copy, Debug)]
 pub struct Rotation {
-    /// For containers that set no variables.
+    /// The limit for containers that do not override it.
     pub default: Limit,
-    /// The most that a container may keep of one stream. Kept output does not count for its
-    /// `disk`, so it must not be free to choose.
+    /// The maximum amount of output that a container may keep per stream. The agent must cap this,
+    /// because rotated output does not count towards the container's `disk`.
     pub kept_bytes_max: u64,
 }
 
@@ -58,7 +58,8 @@ impl Limit {
         self.file_bytes.saturating_mul(self.old_files as u64 + 1)
     }
 
-    /// This limit, changed by the variables for `stream`. The last variable of a name counts.
+    /// Applies the task's variables for `stream` to this limit. If a variable is set more than
+    /// once, the last value wins.
     fn changed(
         mut self,
         stream: &str,

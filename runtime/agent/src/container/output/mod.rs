@@ -2,8 +2,8 @@
 //!
 //! A container's own supervisor appends to these files, so its output does not depend on the agent.
 //! The watchdog copies the start of a long file to `stdout.1`, and then has the kernel cut exactly
-//! these bytes out of the file. Unlike a truncation, that cannot lose what is appended meanwhile.
-//! ext4 and XFS shorten the file. Other file systems leave a hole, which reads as zeros.
+//! these bytes out of the file. Unlike a truncation, that cannot lose what is appended in the
+//! meantime. ext4 and XFS shorten the file. Other file systems leave a hole, which reads as zeros.
 //!
 //! Clients address output by its offset since the container's start, wherever it is now.
 //!

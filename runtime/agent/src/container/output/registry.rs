@@ -1,7 +1,7 @@
 //! The sandboxes whose output is rotated. The agent adds them, and the watchdog removes them.
 //!
-//! Each has a file in the directory `output` of the [`RunDir`], named by the sandbox' device and
-//! inode. Containers that a release without rotation has started have none, and keep all output.
+//! Each has a file in the `output` directory of the [`RunDir`], named after the sandbox's device
+//! and inode. Containers started by a release without rotation have no entry, and keep all output.
 
 use super::STREAMS;
 use super::index::old_name;
@@ -25,12 +25,12 @@ const BACKLOG_BYTES_MAX: u64 = 4 << 30;
 /// A sandbox whose output is rotated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Entry {
-    /// The name of its container's files.
+    /// The host-wide ID that names the container's files in the run directory.
     pub(super) id: String,
-    /// The outermost container around it. The sandbox is part of that container's disk usage.
+    /// The outermost parent container, whose disk usage includes this sandbox.
     pub(super) outermost: String,
     pub(super) sandbox: PathBuf,
-    /// For each of [`STREAMS`].
+    /// One limit for each of [`STREAMS`].
     pub(super) limits: [Limit; 2],
 }
 
@@ -89,7 +89,7 @@ impl Registry {
         let stream = STREAMS[place];
         let is_old = || (0..=limit.old_files).any(|number| name == old_name(stream, number));
         let bytes = match (limit.file_bytes, file.st_nlink) {
-            // Such a file is not rotated.
+            // A file is not rotated if its limit is 0 or it has several hard links.
             (0, _) | (_, 2..) => 0,
             (most, _) if name == stream => {
                 most.max(file.st_size.unsigned_abs().min(BACKLOG_BYTES_MAX))
@@ -97,7 +97,7 @@ impl Registry {
             (most, _) if is_old() => most,
             _ => 0,
         };
-        // XFS allocates up to a file's length in advance.
+        // XFS preallocates up to the file's length again.
         bytes.saturating_mul(2)
     }
 }
@@ -131,8 +131,8 @@ impl Containers {
         limits
     }
 
-    /// Has the output of the container `id` rotated. Call this when the container has its file in
-    /// the [`RunDir`]. `inside` is a path to its `sandbox` that tasks cannot redirect.
+    /// Registers the container `id` for output rotation. Call this once the container has its file
+    /// in the [`RunDir`]. `inside` is a path to its `sandbox` that tasks cannot redirect.
     pub(in crate::container) fn rotate_output(
         &self,
         id: &str,

@@ -12,11 +12,11 @@ use std::ops::RangeInclusive;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::Path;
 
-/// Whether output can be rotated in this directory without a loss: its file system has holes.
+/// Whether output in this directory can be rotated without loss, which requires hole punching.
 #[must_use]
 pub fn is_supported(directory: &Path) -> bool {
     let punched = tempfile::tempfile_in(directory).and_then(|file| punch(&file, 1));
-    // A disk that is full now may have room later.
+    // A full disk does not mean that the feature is missing: space may be freed later.
     !punched.is_err_and(|error| error.kind() == io::ErrorKind::Unsupported)
 }
 
@@ -26,8 +26,8 @@ fn punch(file: &File, bytes: u64) -> io::Result<()> {
 }
 
 impl Stream<'_> {
-    /// Rotates the stream if it exceeds `limit`. Returns the lengths of the current file at which
-    /// there is nothing more to do. `seen` is a length that the file had since the last rotation.
+    /// Rotates the stream if it exceeds `limit`. Returns the range of file lengths that require no
+    /// further work. `seen` is a length that the file has had since the last rotation.
     /// `may_shorten` is called with the file's inode.
     pub(super) fn rotate(
         self,
@@ -39,7 +39,7 @@ impl Stream<'_> {
         let current = self.open(self.name, OFlags::RDWR)?;
         let found = current.metadata()?;
         if found.nlink() != 1 {
-            // The other name may be a file of the host.
+            // The other hard link could be a file of the host.
             return Err(io::Error::other("the file has another hard link"));
         }
         let (mut index, length) = self.index(&current)?;
@@ -53,7 +53,7 @@ impl Stream<'_> {
         // The kernel does not cut out the last byte of a file.
         let due = (length - index.stale).saturating_sub(1) / limit.file_bytes;
         let end = index.stale + due * limit.file_bytes;
-        // A fast writer is ahead by more than is kept. That part is not copied.
+        // A fast writer may be ahead by more than the limit keeps. Skip copying the excess.
         let excess = due.saturating_sub(limit.old_files as u64) * limit.file_bytes;
         if excess > 0 {
             self.discard(&current, &mut index, excess, limit)?;
@@ -61,9 +61,9 @@ impl Stream<'_> {
         while index.stale < end {
             match self.move_one(&current, &mut index, limit) {
                 Ok(()) => {}
-                // The task has truncated the file meanwhile.
+                // The task has truncated the file in the meantime.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Err(error),
-                // On a full disk, only the deletion of output makes room.
+                // On a full disk, deleting output is the only way to free space.
                 Err(_) => {
                     let rest = end - index.stale;
                     self.discard(&current, &mut index, rest, limit)?;
@@ -81,8 +81,8 @@ impl Stream<'_> {
         Ok(index.stale + rest..=index.stale.saturating_add(limit.file_bytes))
     }
 
-    /// Records that all of `current` is new output, which follows a file of the length `seen`. The
-    /// offsets of the output that the task has deleted must not be used again.
+    /// Records that all of `current` is new output, following a file of length `seen`. The offsets
+    /// of output that the task deleted must not be reused.
     pub(super) fn start_over(self, current: &File, seen: u64, limit: Limit) -> io::Result<Index> {
         let stored = self.stored_index();
         let mut index = Index {
@@ -118,7 +118,7 @@ impl Stream<'_> {
         Ok(())
     }
 
-    /// Gives up the next `bytes` of the current file, and all output before them.
+    /// Discards the next `bytes` of the current file, and all output before them.
     fn discard(
         self,
         current: &File,
@@ -134,7 +134,7 @@ impl Stream<'_> {
         if index.stale > 0 {
             punch(current, index.stale)?;
         }
-        // If the disk was full, it has room now.
+        // If the first write failed on a full disk, space has been freed now.
         stored.or_else(|_| self.store(index))
     }
 

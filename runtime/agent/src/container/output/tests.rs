@@ -56,7 +56,7 @@ impl Sandbox {
     }
 }
 
-/// Output without zeros, whose period is no multiple of a block.
+/// Test output without zeros, whose period is not a multiple of the block size.
 fn output(start: u64, end: u64) -> Vec<u8> {
     (start..end).map(|at| (at % 251) as u8 + 1).collect()
 }

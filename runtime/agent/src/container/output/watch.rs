@@ -26,7 +26,7 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
-/// The pause after a round, and what each checked file adds to it. They bound the CPU time.
+/// The pause after each round, and the extra pause per checked file. Together they bound CPU usage.
 const PAUSE: Duration = Duration::from_millis(10);
 const PAUSE_FOR_FILE: Duration = Duration::from_micros(200);
 
@@ -36,7 +36,7 @@ const POLL: Timespec = Timespec {
     tv_nsec: 250_000_000,
 };
 
-/// How often all files are checked, and the entries of ended containers are removed.
+/// How often all files are checked, and the entries of exited containers are removed.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How many processes of a container, and how many open files of each, are searched for writers.
@@ -56,20 +56,20 @@ struct Watcher {
     registry: Registry,
     /// `None` if the user has too many instances of inotify.
     events: Option<OwnedFd>,
-    /// By the paths of their entries.
+    /// The watched sandboxes, by the paths of their registry entries.
     sandboxes: BTreeMap<PathBuf, (Entry, Vec<Watched>)>,
 }
 
-/// `stdout` or `stderr` of a container.
+/// The rotation state of a container's `stdout` or `stderr`.
 #[derive(Default)]
 struct Watched {
     name: &'static str,
     path: PathBuf,
     limit: Limit,
-    /// The lengths at which there is nothing to do, from the last one that was seen. `None` before
-    /// the first check, which completes the work of a watchdog that was killed.
+    /// The file lengths that require no work, starting at the last length seen. `None` before the
+    /// first check, which finishes any rotation that a killed watchdog left incomplete.
     fine: Option<RangeInclusive<u64>>,
-    /// The file that had these lengths, and the container's sandbox.
+    /// The identities of the file that had these lengths, and of the container's sandbox.
     identity: Option<Identity>,
     sandbox: Option<Identity>,
     /// The watch that reports the next write.
@@ -81,7 +81,8 @@ struct Watched {
 pub(in crate::container) fn watch(run_dir: RunDir, work_dir: WorkDir) -> io::Result<()> {
     let registry = Registry::of(&run_dir);
     registry.create()?;
-    // The watchdog of the previous agent goes on until the new agent has recovered.
+    // Wait for the lock: the previous agent's watchdog keeps running until the new agent has
+    // recovered.
     let turn = File::open(&registry.directory)?;
     turn.lock()?;
     let events = inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK).ok();
@@ -102,7 +103,7 @@ pub(in crate::container) fn watch(run_dir: RunDir, work_dir: WorkDir) -> io::Res
         let mut ended = Vec::new();
         if is_sweep {
             swept = Some(Instant::now());
-            // Ended containers are found before the check, which is then their last one.
+            // Find exited containers before the check, so that their files get one last check.
             ended = watcher.sweep();
         }
         let checked = watcher.check(|watch| is_sweep || written.contains(&watch));
@@ -154,7 +155,7 @@ impl Watcher {
         let Ok(Some(entry)) = record::read::<Entry>(&path) else {
             return;
         };
-        // An entry that is written again is that of a new container, even if it is equal.
+        // A rewritten entry belongs to a new container, even if its contents are the same.
         let streams = STREAMS
             .into_iter()
             .zip(entry.limits)
@@ -170,7 +171,7 @@ impl Watcher {
         self.sandboxes.insert(path, (entry, files));
     }
 
-    /// Loads the entries that no event has reported. Returns those of ended containers.
+    /// Loads the entries that no event has reported. Returns those of exited containers.
     fn sweep(&mut self) -> Vec<PathBuf> {
         for path in self.unknown() {
             self.load(path);
@@ -209,10 +210,11 @@ impl Watcher {
                 .filter(|file| file.watch.is_none_or(&is_due))
             {
                 checked += 1;
-                // The watch comes first, so that no write after the measurement is missed. The task
-                // can redirect this path, but it is only used for hints.
+                // Add the watch before measuring, so that no later write is missed. The task can
+                // redirect this path, but events are only hints.
                 let flags = WatchFlags::MODIFY | WatchFlags::ONESHOT | WatchFlags::DONT_FOLLOW;
-                // These report that the file is renamed or deleted, so that another may follow.
+                // These events report that the file was renamed or deleted, after which a new file
+                // may appear.
                 let flags = flags | WatchFlags::MOVE_SELF | WatchFlags::ATTRIB;
                 let add = |events| inotify::add_watch(events, &file.path, flags).ok();
                 file.watch = self.events.as_ref().and_then(add);
@@ -268,8 +270,8 @@ impl Watched {
     ) -> io::Result<RangeInclusive<u64>> {
         let sandbox = identity(&File::from(directory.try_clone()?).metadata()?);
         if *self.sandbox.get_or_insert(sandbox) != sandbox {
-            // A new container has the same id, and an entry of its own. With two watchers, each
-            // would take the other's rotation for a truncation.
+            // A new container with the same ID has its own entry. Two watchers of one file would
+            // each mistake the other's rotation for a truncation.
             return Ok(0..=u64::MAX);
         }
         let name = self.name;
@@ -284,9 +286,9 @@ impl Watched {
     }
 }
 
-/// Whether all processes of a container that write to a file append to it. One that has opened it
-/// again, as in `program > stdout`, writes at a position of its own: the file must not get
-/// shorter then.
+/// Whether all of a container's processes that write to a file do so in append mode. A process that
+/// reopened the file, as in `program > stdout`, writes at its own offset, so the file must not be
+/// shortened.
 fn all_append(run_dir: &RunDir, id: &str, inode: u64) -> bool {
     let file = PidFile::read(&run_dir.pid_file(id)).ok().flatten();
     let root = Vec::from_iter(file.and_then(|file| file.process()).map(|root| root.pid));

@@ -1,29 +1,29 @@
-//! Decides when containers with revocable resources must end.
+//! Decides when to kill containers that use revocable resources.
 
 use std::fs;
 use std::time::{Duration, Instant};
 use tepui_core::ids::ContainerId;
 
-/// The shortest time between the ends of two containers, so that the first one has an effect. The
-/// kernel's figures are averages over 10 s.
+/// The minimum time between two kills, so that the first can take effect. The kernel's pressure
+/// values are averages over 10 s.
 const PAUSE_MIN: Duration = Duration::from_secs(5);
 
-/// When the host needs its resources back.
+/// The thresholds at which the host reclaims revocable resources.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Thresholds {
-    /// Processes wait for memory for a larger share of the time than this, from 0 to 1.
+    /// The maximum fraction of time, from 0 to 1, that processes may stall waiting for memory.
     pub memory_pressure: f64,
-    /// A smaller share of the memory is available than this, from 0 to 1.
+    /// The minimum fraction of memory, from 0 to 1, that must be available.
     pub memory_available: f64,
-    /// The load average of 5 minutes exceeds this. `None` for any.
+    /// The maximum 5-minute load average. `None` for no limit.
     pub load_5min: Option<f64>,
-    /// The load average of 15 minutes exceeds this. `None` for any.
+    /// The maximum 15-minute load average. `None` for no limit.
     pub load_15min: Option<f64>,
-    /// The shortest time between the ends of two containers.
+    /// The minimum time between two kills.
     pub pause: Duration,
 }
 
-/// Ends containers one by one, the newest first: it has done the least work.
+/// Kills containers one at a time, newest first, because the newest has done the least work.
 #[derive(Debug)]
 pub(super) struct Controller {
     thresholds: Thresholds,
@@ -43,8 +43,7 @@ struct Host {
     loads: Option<[f64; 2]>,
 }
 
-/// The share of the host's memory below which processes may wait for it because of other
-/// containers.
+/// Memory pressure counts only while less than this fraction of the host's memory is available.
 const MEMORY_SCARCE: f64 = 0.2;
 
 impl Controller {
@@ -56,7 +55,7 @@ impl Controller {
         }
     }
 
-    /// The container that must end now, with the reason. `revocable` are all that could.
+    /// The container to kill now, if any, and the reason. `revocable` lists all candidates.
     pub(super) fn choose(
         &mut self,
         revocable: &[ContainerId],
@@ -76,7 +75,7 @@ impl Controller {
         let newest = self.known.last()?.clone();
         let why = self.thresholds.exceeded(&Host::read())?;
         self.ended = Some(now);
-        // If it does not end, another one is next.
+        // If this container does not exit, choose another one next time.
         self.known.rotate_right(1);
         Some((newest, why))
     }
@@ -88,7 +87,8 @@ impl Thresholds {
         if let Some(pressure) = host
             .memory_pressure
             .filter(|now| *now > self.memory_pressure)
-            // Containers at their own limits wait, too.
+            // Containers that hit their own limits also cause pressure, so require that the host is
+            // low on memory.
             && host.memory_available.is_none_or(|now| now < MEMORY_SCARCE)
         {
             let share = pressure * 100.0;

@@ -1,18 +1,18 @@
-//! Calculates how much of what containers have requested can be lent.
+//! Estimates how much of the containers' requested resources can be offered as revocable.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tepui_core::ids::ContainerId;
 use tepui_core::resources::{Resource, ResourceKind, Resources, Scalar, Value};
 
-/// The share of a request that is never lent, so that a container can use more from one moment to
-/// the next.
+/// The fraction of each request that is never offered, as headroom for sudden increases in usage.
 const KEPT: f64 = 0.2;
 
-/// A peak counts half as much after this time.
+/// The half-life of a usage peak.
 const HALF_LIFE: Duration = Duration::from_secs(60);
 
-/// Estimates are multiples of these, and grow by at least a tenth: each change causes offers.
+/// The granularity of CPU and memory estimates. Each change triggers new offers, so an estimate
+/// also grows only in steps of at least a tenth.
 const STEPS: [f64; 2] = [0.1, 32.0];
 const GROWTH_MIN: f64 = 1.1;
 
@@ -29,20 +29,20 @@ pub(super) struct Sample {
     pub(super) used_megabytes: f64,
 }
 
-/// What is known about a container.
+/// The usage history of a container.
 #[derive(Clone, Copy, Debug)]
 struct Observed {
     since: Duration,
     at: Duration,
     last: Sample,
-    /// The highest use of CPUs and memory, where older ones count less.
+    /// The peak CPU and memory usage, decayed over time.
     peaks: [f64; 2],
 }
 
-/// Estimates what can be lent.
+/// Estimates the amount of revocable resources.
 #[derive(Debug)]
 pub(super) struct Estimator {
-    /// A container lends nothing before it was observed for this long.
+    /// How long a container must be observed before its unused resources are offered.
     warm_up: Duration,
     containers: BTreeMap<ContainerId, Observed>,
     now: Duration,
@@ -128,7 +128,7 @@ impl Observed {
 mod tests {
     use super::*;
 
-    /// Observes one container that uses so much, every 5 s for a time. Returns the estimates.
+    /// Samples one container with the given usage every 5 s for a while. Returns the estimates.
     fn observe(estimator: &mut Estimator, secs: u64, cpus: f64, megabytes: f64) -> Vec<String> {
         let id = ContainerId::new("c").unwrap();
         let mut estimates = Vec::new();
@@ -153,10 +153,10 @@ mod tests {
     fn what_is_not_used_is_lent_after_a_while() {
         let mut estimator = Estimator::new(Duration::from_secs(60));
         assert_eq!(observe(&mut estimator, 60, 1.0, 300.0), [""]);
-        // 4 CPUs without a fifth are 3.2.
+        // 4 CPUs minus 20 % headroom are 3.2.
         let lent = "cpus(revocable):2.2;mem(revocable):480";
         assert_eq!(observe(&mut estimator, 10, 1.0, 300.0), [lent]);
-        // A peak counts at once, and for a while.
+        // A peak takes effect immediately, and decays slowly.
         let lent = observe(&mut estimator, 5, 3.0, 300.0);
         assert_eq!(lent, ["cpus(revocable):0.2;mem(revocable):480"]);
         let lent = observe(&mut estimator, 60, 1.0, 300.0);
@@ -166,7 +166,7 @@ mod tests {
             lent.last().unwrap().starts_with("cpus(revocable):2"),
             "{lent:?}"
         );
-        // Nothing is lent of a container that has ended.
+        // An exited container contributes nothing.
         estimator.observe(estimator.now, &BTreeMap::new());
         assert_eq!(estimator.estimate().to_string(), "");
     }

@@ -1,8 +1,8 @@
-//! Lends what tasks have requested but do not use to tasks that can be ended at any time, and ends
-//! those when the host needs its resources back.
+//! Oversubscription: offers resources that tasks have requested but do not use as revocable
+//! resources, and kills the tasks that use them when the host needs them back.
 //!
-//! [`estimator`] calculates how much can be lent, and [`controller`] decides when the host is under
-//! pressure. Both are off unless the operator wants them.
+//! [`estimator`] computes the amount to offer, and [`controller`] detects pressure on the host.
+//! Both are disabled by default.
 
 mod controller;
 mod estimator;
@@ -24,22 +24,22 @@ use tepui_node::driver::Handle;
 /// How often containers are measured, unless estimates are wanted more often.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A container lends nothing for its first minute, or this many intervals between estimates.
+/// The warm-up of a container, in intervals between estimates. By default it lasts one minute.
 const WARM_UP_INTERVALS: u32 = 4;
 
 /// How often the pressure on the host is read.
 const PRESSURE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What the operator wants.
+/// The operator's oversubscription settings.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Options {
-    /// How often the masters are told a new estimate. `None` lends nothing.
+    /// How often to send a new estimate to the masters. `None` disables oversubscription.
     pub estimates: Option<Duration>,
-    /// When containers with revocable resources are ended. `None` never ends them.
+    /// When to kill containers with revocable resources. `None` never kills them.
     pub thresholds: Option<Thresholds>,
 }
 
-/// Estimates and protects until the node ends.
+/// Runs the estimator and the controller until the node stops.
 pub async fn run(options: Options, containers: Containers, node: Handle<AgentNode>) {
     let protecting = async {
         if let Some(thresholds) = options.thresholds {
@@ -57,8 +57,8 @@ pub async fn run(options: Options, containers: Containers, node: Handle<AgentNod
 async fn lend(interval: Duration, containers: &Containers, node: &Handle<AgentNode>) {
     if let Some(why) = containers.settings().isolation.unmeasured() {
         tracing::warn!(
-            "--resource_estimator=usage lends nothing of the agent's own containers, because their \
-             memory is not measured: {why}. 'tepui doctor' prints the cure"
+            "--resource_estimator=usage ignores the agent's own containers, because their memory \
+             is not measured: {why}. Run 'tepui doctor' to see how to fix this"
         );
     }
     let mut estimator = Estimator::new(interval * WARM_UP_INTERVALS);
@@ -86,7 +86,7 @@ async fn protect(mut controller: Controller, containers: &Containers, node: &Han
         tokio::time::sleep(PRESSURE_INTERVAL).await;
         let revocable = containers.revocable();
         if let Some((container_id, why)) = controller.choose(&revocable, Instant::now()) {
-            tracing::warn!(%container_id, "ends a container with revocable resources: {why}");
+            tracing::warn!(%container_id, "killing a container with revocable resources: {why}");
             let history = &containers.settings().history;
             history.lock().counts.preempted += 1;
             // As in Mesos, its tasks are gone, not failed.
@@ -130,7 +130,7 @@ impl Containers {
                     cpus: own.scalar("cpus").to_f64(),
                     megabytes: own.scalar("mem").to_f64(),
                     cpu_secs: seconds.into_iter().flatten().sum(),
-                    // With its files in memory: too little is lent rather than too much.
+                    // Include the page cache: it is safer to offer too little than too much.
                     used_megabytes: used.mem_total_bytes? as f64 / f64::from(1 << 20),
                 };
                 Some((id, sample))

@@ -10,11 +10,11 @@ pub(super) const PIECE_BYTES: usize = 16 << 10;
 /// How much memory a waiting piece needs beside its bytes, at most.
 const PIECE_OVERHEAD: usize = 128;
 
-/// How many bytes of output may wait for the owner, the client that the container was started for.
-/// While there is no room, the program is blocked when it writes, as by a slow terminal.
+/// How many bytes of output are buffered for the owner, the client that started the container. When
+/// the buffer is full, the program's writes block, as with a slow terminal.
 pub(super) const OWNER_BYTES: usize = 1 << 20;
 
-/// The additional room for what is left in the pipes when the program has ended.
+/// The extra buffer space for output that remains in the pipes when the program exits.
 const LAST_BYTES: usize = 4 << 20;
 
 /// The output that a piece comes from.
@@ -32,10 +32,10 @@ pub type Piece = (Output, Arc<[u8]>);
 /// Who listens to a container's output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Listener {
-    /// The client that the container was started for. The program waits for it.
+    /// The client that started the container. If it reads slowly, the program blocks.
     Owner,
-    /// Any other client. The program does not wait for it: the client is cut off when more than
-    /// this many bytes wait for it.
+    /// Any other client. It never blocks the program, and is disconnected when more than this many
+    /// bytes are queued for it.
     Attached(usize),
 }
 
@@ -47,7 +47,7 @@ pub struct Pieces(mpsc::UnboundedReceiver<Waiting>);
 #[derive(Debug)]
 pub struct CutOff(oneshot::Receiver<()>);
 
-/// A piece that waits for a listener, and the room that it takes.
+/// A queued piece of output, and the buffer space that it occupies.
 #[derive(Debug)]
 struct Waiting {
     piece: Piece,
@@ -121,8 +121,8 @@ impl Listeners {
         self.queues().take();
     }
 
-    /// Makes room for the owner's last pieces, so that the output ends even if the owner does not
-    /// read.
+    /// Extends the owner's buffer for the last pieces, so that the output finishes even if the
+    /// owner is not reading.
     pub(super) fn make_room(&self) {
         let queues = self.queues();
         let owners = queues.iter().flatten().filter(|queue| queue.cut.is_none());
@@ -133,7 +133,7 @@ impl Listeners {
         self.queues.lock()
     }
 
-    /// Passes a piece on to all listeners. Waits until the owner has room for it.
+    /// Sends a piece to all listeners. Waits until it fits in the owner's buffer.
     pub(super) async fn send(&self, piece: Piece) {
         let room = u32::try_from(piece.1.len() + PIECE_OVERHEAD).unwrap_or(u32::MAX);
         let Some((owner, owners_room)) = self.send_to_attached(&piece, room) else {
@@ -149,7 +149,8 @@ impl Listeners {
         }
     }
 
-    /// Returns the owner's queue and its room, if the owner still listens.
+    /// Sends the piece to the attached clients. Returns the owner's queue and its buffer permits,
+    /// if the owner is still listening.
     fn send_to_attached(
         &self,
         piece: &Piece,

@@ -1,4 +1,4 @@
-//! The disk space of containers: what their sandboxes and volumes need, and how much was requested.
+//! The disk usage and disk quotas of containers' sandboxes and volumes.
 
 use super::Subject;
 use crate::container::disk::deleted::Holders;
@@ -50,7 +50,7 @@ impl Containers {
                 .copied()
                 .filter(|used| *used < UNCOUNTED);
             if missing.is_some() {
-                // It is measured again as soon as it is back.
+                // Forget the size, so that the volume is measured again as soon as it reappears.
                 self.disk_usage().forget(&directory);
                 used_bytes = None;
             }
@@ -151,8 +151,8 @@ impl Containers {
         }
     }
 
-    /// The most bytes in the sandbox of an executor or a command task. `None` if it has requested
-    /// no disk space, or if the agent enforces no quotas.
+    /// The maximum number of bytes in the sandbox of an executor or a command task. `None` if it
+    /// has requested no disk space, or if the agent enforces no quotas.
     pub(in crate::container) fn sandbox_quota(&self, launch: &ContainerLaunch) -> Option<u64> {
         let settings = self.settings();
         if !settings.isolation.has(Isolator::Disk) {

@@ -1,5 +1,5 @@
-//! Measures the containers of Docker Engine. The kernel is asked, as for all others: the engine may
-//! hang, and needs a second for each container.
+//! Measures Docker containers. As for other containers, the values come from the kernel, because
+//! the engine may hang and takes a second per container.
 
 use super::Subject;
 use crate::container::nested::Name;
@@ -25,7 +25,8 @@ pub(super) fn find_groups<'a>(subjects: impl Iterator<Item = &'a mut Subject>) {
             continue;
         };
         let hierarchies = hierarchies.get_or_insert_with(Hierarchies::find);
-        // Without the group, the process is another one: the engine has other process ids.
+        // If the process is not in the container's cgroup, it is an unrelated one: the engine uses
+        // a different PID namespace.
         let group = hierarchies.group_of(pid, running.id());
         if group.is_some() && !running.addresses().is_empty() {
             subject.network = Some(PathBuf::from(format!("/proc/{pid}/ns/net")));

@@ -1,7 +1,7 @@
-//! Creates, watches and deletes the directories of volumes.
+//! Creates, monitors and deletes the directories of volumes.
 //!
-//! A directory is created once, and never again in the place of one that is missing. It is deleted
-//! only for a `DESTROY` operation, which is carried out later if its disk is not mounted.
+//! A directory is created only once: if it goes missing, it is not recreated. It is deleted only by
+//! a `DESTROY` operation, which is deferred if the disk is not mounted.
 
 use super::ledger::{Change, Directory, Entry, Ledger, State, key};
 use super::removal::{delete, set_aside};
@@ -29,7 +29,7 @@ const LEDGER: &str = "meta/volumes";
 /// How often all directories are checked.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// The most destroyed volumes that wait for their disks. The data of further ones stays.
+/// The maximum number of deferred deletions. Beyond it, a destroyed volume's data is left on disk.
 const DESTROYED_MAX: usize = 10_000;
 
 /// The directories of an agent's volumes.
@@ -39,18 +39,19 @@ pub struct Directories {
     root: PathBuf,
     /// Writes the audit log.
     gate: Option<Gate>,
-    /// Its lock also orders all changes of directories, so it is held while a disk works.
+    /// This lock also serializes all changes to directories, so it is held during disk I/O.
     ledger: Mutex<LedgerState>,
     /// What is wrong with the directories that are missing, by their paths.
     problems: Mutex<BTreeMap<PathBuf, String>>,
-    /// The operations that wait for the journal, the oldest first. The agent bounds their number.
+    /// The operations that are not yet durable in the journal, oldest first. The agent bounds their
+    /// number.
     changes: Mutex<VecDeque<Change>>,
 }
 
 #[derive(Debug, Default)]
 struct LedgerState {
     current: Ledger,
-    /// What the file has.
+    /// The ledger as it was last written to disk.
     stored: Ledger,
     has_failed: bool,
 }
@@ -75,7 +76,7 @@ impl Directories {
     /// Reads what the previous agent has stored. `writes` are the agent's journal.
     pub fn recover(&self, writes: &[Write]) {
         let read = record::read(&self.root.join(LEDGER)).unwrap_or_else(|error| {
-            tracing::error!("{error}: it is made again from the volumes that are there now");
+            tracing::error!("{error}: rebuilding it from the volumes that exist now");
             None
         });
         let mut ledger = self.ledger.lock();
@@ -88,7 +89,7 @@ impl Directories {
     /// Starts the thread that notices when a directory disappears or returns.
     ///
     /// # Errors
-    /// When the host has no more threads.
+    /// When the host has run out of threads.
     pub fn watch(self: Arc<Self>) -> io::Result<()> {
         let watch = move || {
             loop {
@@ -104,12 +105,12 @@ impl Directories {
         let keys = Vec::from_iter(self.ledger.lock().current.volumes.keys().cloned());
         for key in keys {
             let volume_dir = self.root.join(&key);
-            // A disk that hangs stops this thread here, where it holds no lock.
+            // Access the disk before taking the lock, so that a hung disk blocks only this thread.
             let _ = Directory::at(&volume_dir);
             let ledger = &mut self.ledger.lock().current;
             match ledger.volumes.get(&key).map(|entry| entry.state) {
                 Some(State::Destroyed) => self.retry_deletion(ledger, &volume_dir),
-                // A problem is logged and kept.
+                // `examine` logs and records any problem, so ignore its result.
                 Some(State::Unused | State::Used) => drop(self.examine(ledger, &volume_dir)),
                 None => {}
             }
@@ -126,7 +127,7 @@ impl Directories {
     /// Checks that a volume has its directory, or has never had one.
     ///
     /// # Errors
-    /// Names the directory that is missing, and what to do.
+    /// The error lists the directory that is missing, and what to do.
     pub(crate) fn check(&self, volume_dir: &Path) -> Result<(), String> {
         let mut ledger = self.ledger.lock();
         let examined = self.examine(&mut ledger.current, volume_dir);
@@ -134,7 +135,7 @@ impl Directories {
         examined.map(drop)
     }
 
-    /// As [`Directories::check`], and creates the directory of a volume at its first use.
+    /// Like [`Directories::check`], and creates the directory of a volume at its first use.
     pub(super) fn provide(&self, volume_dir: &Path, user: &User) -> Result<(), String> {
         let mut ledger = self.ledger.lock();
         if self.examine(&mut ledger.current, volume_dir)?.is_none() {
@@ -147,8 +148,8 @@ impl Directories {
         Ok(())
     }
 
-    /// Compares a volume's directory with its entry, and updates that. `None` if the volume has
-    /// never had a directory.
+    /// Compares a volume's directory with its ledger entry, and updates the entry. Returns `None`
+    /// if the volume has never had a directory.
     fn examine(&self, ledger: &mut Ledger, volume_dir: &Path) -> Result<Option<Directory>, String> {
         let entry = ledger
             .volumes
@@ -201,7 +202,7 @@ impl Directories {
         }
     }
 
-    /// Carries out the operation that has created or destroyed `volumes`, which is durable now.
+    /// Applies the operation that created or destroyed `volumes`, now that it is durable.
     pub fn apply(&self, volumes: &Resources) {
         let change = {
             let mut changes = self.changes.lock();
@@ -224,8 +225,8 @@ impl Directories {
         self.store(&mut ledger);
     }
 
-    /// Makes a new volume empty. An agent whose journal was lost or restored may find data at its
-    /// path, which no operation has destroyed.
+    /// Ensures that a new volume starts empty. If the journal was lost or restored, the path may
+    /// hold data that no operation destroyed, so that data is moved aside.
     fn initialize(&self, ledger: &mut Ledger, volume_dir: &Path) {
         self.retry_deletion(ledger, volume_dir);
         let id = id_of(volume_dir);
@@ -325,8 +326,8 @@ impl Directories {
         let Some(gate) = &self.gate else {
             return;
         };
-        // Operations arrive only from the leading master. The caller has a name in an insecure
-        // cluster too, because only callers with names are audited.
+        // Operations come only from the leading master. Give the caller an identity even in an
+        // insecure cluster, because only identified callers are audited.
         let how = if tepui_http::secure::is_on() {
             How::Certificate
         } else {
@@ -346,7 +347,7 @@ impl Directories {
         if ledger.current == ledger.stored {
             return;
         }
-        let bytes = serde_json::to_vec(&ledger.current).expect("plain data");
+        let bytes = serde_json::to_vec(&ledger.current).expect("the ledger serializes to JSON");
         let written = replaced::write(&self.root.join(LEDGER), &bytes);
         match &written {
             Ok(()) => ledger.stored = ledger.current.clone(),
@@ -358,7 +359,7 @@ impl Directories {
     }
 }
 
-/// Creates a volume's directory durably. Otherwise it could count as missing after a power cut.
+/// Creates a volume's directory durably. Otherwise it could count as missing after a power failure.
 fn create(volume_dir: &Path) -> io::Result<()> {
     volume_dir.parent().map_or(Ok(()), create_passable)?;
     create_private(volume_dir)?;

@@ -1,7 +1,7 @@
-//! What an agent stores about the directories of its volumes, in `meta/volumes`.
+//! The ledger: what an agent stores about its volumes' directories, in `meta/volumes`.
 //!
-//! The journal says which volumes exist. Only this file tells a volume that was never used from one
-//! whose disk is not mounted.
+//! The journal records which volumes exist. Only the ledger can distinguish a volume that was never
+//! used from one whose disk is not mounted.
 
 use super::{app_of, directory_of};
 use crate::container::record::RecordVersion;
@@ -22,33 +22,33 @@ use tepui_core::resources::{Resource, Resources};
 #[serde(default)]
 pub(super) struct Ledger {
     version: RecordVersion,
-    /// By [`key`].
+    /// The entries, indexed by [`key`].
     pub(super) volumes: BTreeMap<String, Entry>,
 }
 
-/// One volume.
+/// The ledger's record of one volume.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Entry {
     pub(super) state: State,
-    /// Its directory when it was last seen.
+    /// The volume's directory as it was last seen.
     pub(super) directory: Option<Directory>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum State {
-    /// It gets its directory at its first use.
+    /// The volume has no directory yet. It is created on first use.
     #[default]
     Unused,
-    /// It has had a directory.
+    /// The volume has had a directory.
     Used,
-    /// It was destroyed, but its directory is not deleted yet.
+    /// The volume was destroyed, but its directory has not been deleted yet.
     Destroyed,
 }
 
-/// What distinguishes a directory from another one at the same path. The number of its device is
-/// of no use, because it can change when the host boots.
+/// Distinguishes a directory from another one at the same path. The device number is not included,
+/// because it can change at boot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Directory {
@@ -67,7 +67,8 @@ impl Directory {
         };
         let has_files = match fs::read_dir(path) {
             Ok(mut entries) => entries.next().is_some(),
-            // A task can close its volume to an agent that is not root.
+            // A task can make its volume unreadable for an agent that is not root. Assume that it
+            // has files.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => true,
             Err(error) => return Err(error),
         };
@@ -86,8 +87,8 @@ impl Directory {
 }
 
 impl Entry {
-    /// Whether `found` is an empty directory in the place of one with files, as a mount point is
-    /// without its disk. Another directory with files counts as a copy that an operator has made.
+    /// Whether `found` is an empty directory that replaced one with files, as when a disk is
+    /// unmounted. A different directory that has files is accepted as an operator's copy.
     pub(super) fn is_replaced_by(&self, found: &Directory) -> bool {
         let Some(before) = &self.directory else {
             return false;
@@ -128,8 +129,8 @@ impl Change {
 }
 
 impl Ledger {
-    /// Brings the entries in line with the agent's journal. They differ after a crash, after a
-    /// release without this file has run, and after a restore of the work directory.
+    /// Reconciles the entries with the agent's journal. They can differ after a crash, after
+    /// running a release that has no ledger, or after the work directory was restored.
     pub(super) fn reconcile(&mut self, root: &Path, writes: &[Write]) {
         let states = last_states(root, writes);
         let mut previous = std::mem::take(&mut self.volumes);
@@ -138,7 +139,8 @@ impl Ledger {
                 continue;
             };
             let key = key(root, &directory);
-            // The journal has the volume, so it is not deleted, whatever its entry says.
+            // The journal still lists the volume, so it must not be deleted, whatever its entry
+            // says.
             let entry = match previous.remove(&key) {
                 Some(stored) if stored.state != State::Destroyed => stored,
                 _ => Entry {
@@ -150,10 +152,11 @@ impl Ledger {
         }
         for (key, mut entry) in previous {
             if states.get(&root.join(&key)) == Some(&State::Destroyed) {
-                // The agent may have ended before it deleted the directory.
+                // The agent may have stopped before it deleted the directory.
                 entry.state = State::Destroyed;
             }
-            // The directory of a volume that is merely unknown stays.
+            // Keep only pending deletions. The directory of a volume that the journal does not
+            // mention is left alone.
             if entry.state == State::Destroyed {
                 self.volumes.insert(key, entry);
             }
@@ -161,7 +164,8 @@ impl Ledger {
     }
 }
 
-/// The state of an existing volume that has no entry. `last` is what the journal says.
+/// Infers the state of an existing volume that has no entry. `last` is its last state in the
+/// journal.
 fn presumed_state(item: &Resource, last: Option<State>) -> State {
     match last {
         Some(State::Used) => State::Used,
@@ -172,7 +176,7 @@ fn presumed_state(item: &Resource, last: Option<State>) -> State {
     }
 }
 
-/// What the journal says last about each volume that it mentions, by its directory.
+/// The last state of each volume that the journal mentions, by directory.
 fn last_states(root: &Path, writes: &[Write]) -> BTreeMap<PathBuf, State> {
     let mut states = BTreeMap::new();
     let mut note = |resources: &Resources, state: State| {
@@ -207,7 +211,7 @@ fn last_states(root: &Path, writes: &[Write]) -> BTreeMap<PathBuf, State> {
             };
             note(&change.volumes, state);
         }
-        // A launch that has failed may not have got as far as creating a directory.
+        // Only running tasks prove use: a failed launch may not have created the directory.
         tasks.retain(|task| task.updates.latest() == TaskState::Running);
         for launched in tasks.iter().filter_map(|task| task.launched.as_ref()) {
             note(&launched.info.resources, State::Used);

@@ -1,4 +1,4 @@
-//! Takes the directories of volumes away from their paths.
+//! Deletes volume directories, or moves them aside.
 
 use super::disk_root;
 use crate::container::disk::trash::{Trash, delete_all};
@@ -35,7 +35,7 @@ pub(super) fn delete(directory: &Path) -> io::Result<()> {
     taken
 }
 
-/// Moves a directory to a place where it stays, and returns that.
+/// Moves a directory to [`ORPHANED`], where it is kept, and returns its new path.
 pub(super) fn set_aside(directory: &Path) -> io::Result<PathBuf> {
     let name = directory.file_name().ok_or(io::ErrorKind::InvalidInput)?;
     let aside = create_numbered(&disk_of(directory)?.join(ORPHANED))?.join(name);
@@ -56,8 +56,8 @@ pub(super) fn create_numbered(parent: &Path) -> io::Result<PathBuf> {
     }
 }
 
-/// Continues to delete volumes whose deletion was interrupted when the agent ended. `resources` are
-/// the agent's: they name its disks.
+/// Resumes volume deletions that were interrupted when the agent stopped. `resources` are the
+/// agent's resources, which list its disks.
 pub fn finish_wiping(root: &Path, resources: &Resources) {
     let disks = resources.iter().map(|item| item.kind.disk.as_ref());
     let roots = disks.chain([None]).filter_map(|disk| disk_root(root, disk));
@@ -68,8 +68,8 @@ pub fn finish_wiping(root: &Path, resources: &Resources) {
     delete_later(left.map(|entry| entry.path()).collect());
 }
 
-/// Opens the directory around `directory`, which only the agent can change. Also returns its name
-/// there.
+/// Opens the parent of `directory`, which only the agent can modify. Also returns the last
+/// component of the path.
 fn split(directory: &Path) -> io::Result<(OwnedFd, &OsStr)> {
     let parts = directory.parent().zip(directory.file_name());
     let (parent, name) = parts.ok_or(io::ErrorKind::InvalidInput)?;

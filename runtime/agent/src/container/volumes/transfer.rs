@@ -11,16 +11,16 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tepui_core::resources::{Resource, Value};
 use tepui_images::volume::{Target, pack, unpack};
 
-/// How many wipes were ordered, and are not done. A new volume is wiped after it was created, and
-/// that must not hit the data that it was filled with meanwhile.
+/// The number of wipes that are queued or running. A new volume is wiped after its creation, and
+/// that must not delete data that was restored into it in the meantime.
 static PENDING_WIPES: AtomicUsize = AtomicUsize::new(0);
 
-/// Counts a wipe that waits for its turn.
+/// Records that a wipe was queued.
 pub fn wipe_queued() {
     PENDING_WIPES.fetch_add(1, Ordering::SeqCst);
 }
 
-/// Counts the end of such a wipe.
+/// Records that a queued wipe has finished.
 pub fn wipe_finished() {
     PENDING_WIPES.fetch_sub(1, Ordering::SeqCst);
 }
@@ -34,7 +34,7 @@ pub fn is_wiping() -> bool {
 /// Where a volume is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VolumeLocation {
-    /// Its directory in an archive: its path in the container, as one name.
+    /// The volume's directory name in an archive: its container path, escaped into one component.
     name: String,
     directory: PathBuf,
     disk: PathBuf,
@@ -42,7 +42,8 @@ pub struct VolumeLocation {
 }
 
 impl VolumeLocation {
-    /// `None` if `item` is no volume, or its disk has no directory. `root` is the work directory.
+    /// `None` if `item` is not a volume, or its disk has no directory. `root` is the work
+    /// directory.
     #[must_use]
     pub fn of(root: &Path, item: &Resource) -> Option<VolumeLocation> {
         let Value::Scalar(mebibytes) = &item.value else {
@@ -63,13 +64,13 @@ impl VolumeLocation {
         })
     }
 
-    /// Its directory.
+    /// The volume's directory on the host.
     #[must_use]
     pub fn directory(&self) -> &Path {
         &self.directory
     }
 
-    /// Whether it has no files.
+    /// Whether the volume has no files.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         match fs::read_dir(&self.directory) {
@@ -90,8 +91,8 @@ pub fn save(volumes: &[VolumeLocation], sink: impl Write) -> io::Result<()> {
     pack(&Vec::from_iter(directories), sink)
 }
 
-/// The contents of an archive, complete and on disk, but not in their volumes yet. They lie among
-/// the destroyed volumes, so the agent's next start deletes them if it ends now.
+/// An archive that is fully unpacked on disk, but not yet moved into its volumes. It is staged
+/// among the destroyed volumes, so if the agent stops now, its next start deletes the data.
 #[derive(Debug, Default)]
 pub struct Staged(Vec<(PathBuf, VolumeLocation)>);
 
@@ -102,7 +103,7 @@ impl Staged {
     /// Reads a whole archive.
     ///
     /// # Errors
-    /// When it is invalid or too large, or the disk refuses.
+    /// When it is invalid or too large, or an I/O operation fails.
     pub fn read(
         volumes: &[VolumeLocation],
         source: impl Read,
@@ -129,10 +130,10 @@ impl Staged {
         Ok(staged)
     }
 
-    /// Gives the data to the volumes, and returns when that is durable.
+    /// Moves the data into the volumes, and returns once that is durable.
     ///
     /// # Errors
-    /// When a volume is not empty, or the disk refuses.
+    /// If a volume is not empty, or an I/O operation fails.
     pub fn commit(self) -> io::Result<()> {
         for (staging_dir, volume) in &self.0 {
             volume.directory.parent().map_or(Ok(()), create_passable)?;

@@ -28,7 +28,7 @@ pub(super) struct Part {
     pub(super) signal: Option<i32>,
     /// Whether the call starts the container.
     pub(super) launches: bool,
-    /// The rights that this needs, once they were checked.
+    /// The permissions that the launch requires, set once they have been checked.
     pub(super) needs: Arc<Launch>,
 }
 

@@ -21,13 +21,13 @@ use tepui_mesos::v1::tty_info::WindowSize;
 use tepui_node::http::refusal::IntoAnswer;
 use tepui_node::http::reply::empty;
 
-/// For how long a request is read after the program has ended. A client that sees its connection
-/// close while it still sends would report an error.
+/// How long to keep reading a request after the program has exited. A client whose connection
+/// closes while it is still sending would report an error.
 const LAST_READ: Duration = Duration::from_secs(1);
 
-/// Serves `ATTACH_CONTAINER_INPUT`: the first record names the container, the others contain its
-/// input. An empty record ends the input. If the request ends without one, a later request can
-/// continue. The answer also comes when the program has ended.
+/// Handles `ATTACH_CONTAINER_INPUT`. The first record identifies the container, and the others
+/// contain input. An empty record closes the input. If the request ends without one, a later
+/// request can continue. The response is also sent when the program exits.
 pub(in super::super) async fn attach_input(
     agent: &AgentHttp,
     sender: &Sender,
@@ -194,7 +194,7 @@ async fn feed(
     Ok(())
 }
 
-/// Checks a record after the first one, with the same texts as Mesos.
+/// Validates a record after the first one, with the same error messages as Mesos.
 fn wanted(call: AttachContainerInput) -> Result<InputRequest, String> {
     if call.r#type != Some(input::Type::ProcessIo) {
         let found = call.r#type.map_or("UNKNOWN", input::Type::name);

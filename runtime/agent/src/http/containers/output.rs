@@ -19,8 +19,8 @@ use tepui_node::http::hangup::Hangup;
 use tepui_node::http::records::Records;
 use tokio::sync::mpsc;
 
-/// An answer that streams a container's output until it ends. `own` names the container that was
-/// started for this answer, if any: it is killed when the client leaves.
+/// A response that streams a container's output until it ends. `own` names the container that was
+/// started for this response, if any: it is killed when the client leaves.
 pub(super) fn output(
     agent: &AgentHttp,
     session: &Session,
@@ -55,7 +55,7 @@ pub(super) fn output(
                 hangup.now();
             }
             if let Some(name) = own {
-                // This has no effect on a container that has ended.
+                // This has no effect on a container that has exited.
                 let _ = agent.nested.kill(&name, 9);
             }
         });
@@ -128,8 +128,8 @@ fn said((output, bytes): &Piece) -> ProcessIo {
     }
 }
 
-/// The heartbeat of an output stream. Without it, a connection might be closed while the container
-/// is silent.
+/// The heartbeat of an output stream, which keeps the connection open while the container writes
+/// nothing.
 fn still_there(interval: Duration) -> ProcessIo {
     let nanoseconds = i64::try_from(interval.as_nanos()).ok();
     ProcessIo {

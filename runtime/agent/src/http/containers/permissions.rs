@@ -1,4 +1,4 @@
-//! Decides the calls about a container.
+//! Authorizes the API calls that act on a container.
 
 use super::super::AgentHttp;
 use super::super::executor::proof::OwnExecutor;
@@ -18,14 +18,14 @@ use tepui_node::access::Caller;
 #[derive(Clone, Debug)]
 pub(in super::super) struct Sender {
     pub(in super::super) caller: Caller,
-    /// Its container, if it is an executor.
+    /// The sender's container, if the sender is an executor.
     pub(in super::super) executor: Option<ContainerId>,
 }
 
-/// The executor around a container.
+/// The executor that a container is nested in.
 struct Around {
     owners: Vec<Ownership>,
-    /// What its tasks needed to be launched.
+    /// The permissions that were required to launch the executor's tasks.
     launches: Vec<Launch>,
 }
 
@@ -38,10 +38,11 @@ impl Sender {
         }
     }
 
-    /// Checks a call about the container `name`. For a launch, `new` is what the container needs.
+    /// Authorizes a call on the container `name`. For a launch, `new` lists the permissions that
+    /// the new container requires.
     ///
     /// # Errors
-    /// The answer 403.
+    /// Returns 403 if the caller lacks a permission.
     pub(super) fn check(
         &self,
         agent: &AgentHttp,
@@ -122,7 +123,8 @@ impl Sender {
         let info = framework.info.clone();
         let executor = executor.clone();
         drop(history);
-        // An executor has already all that its tasks have.
+        // An executor already has all the privileges of its tasks, so only other callers are
+        // checked against them.
         let mut tasks = Vec::new();
         if enters && self.executor.is_none() {
             tasks.extend(executor.tasks.values().chain(&executor.completed_tasks));
@@ -142,8 +144,8 @@ impl Sender {
     }
 }
 
-/// What a new container needs. Without a user of its own, it has that of the executor around it,
-/// which may differ from the users of all its tasks.
+/// The permissions that a new container requires. By default it runs as its executor's user, which
+/// may differ from the users of all the executor's tasks.
 pub(super) fn needs_of(agent: &AgentHttp, part: &Part) -> Launch {
     let around = if part.name.len() > 1 {
         super::parent(agent, &part.name[..1])

@@ -1,9 +1,9 @@
 //! Mesos' v1 executor API: `POST /api/v1/executor` on an agent.
 //!
-//! The answer to a subscription is a stream of events that lasts until either side ends it. Every
-//! other call arrives on a connection of its own. The agent's state machine does not distinguish
-//! them: for it, an executor is one [`Peer`], namely the stream, and all calls of the executor are
-//! passed on as coming from that peer.
+//! The response to a subscription is a stream of events that lasts until either side ends it. Every
+//! other call arrives on its own connection. The agent's state machine does not distinguish them:
+//! for it, an executor is one [`Peer`], namely the stream, and all calls of the executor are passed
+//! on as coming from that peer.
 
 mod convert;
 pub(super) mod proof;
@@ -87,7 +87,7 @@ impl Streams {
 /// How long a call's body may take to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Serves one call.
+/// Handles one call.
 pub async fn serve(State(api): State<ExecutorApi>, request: Request) -> Response {
     let (head, body) = request.into_parts();
     if head.method != Method::POST {
@@ -127,7 +127,7 @@ impl ExecutorApi {
         }
         match called.call {
             Some(call @ Call::Subscribe { .. }) => {
-                // Only the answer to a subscription has a body, so `Accept` is checked only here.
+                // Only the response to a subscription has a body, so `Accept` is checked only here.
                 let codec = answer_codec(media_headers(&head.headers))?;
                 let unproven = head.extensions.get().cloned();
                 self.subscribe(executor, call, codec, unproven).await

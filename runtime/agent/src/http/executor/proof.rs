@@ -1,6 +1,5 @@
-//! Recognizes the requests of executors in a secure cluster, by a token or by their socket. They
-//! are served in front of the gate, also without TLS, and reach nothing but the executor's own
-//! calls.
+//! Authenticates executors in a secure cluster, by token or by socket. Their requests bypass the
+//! gate, even without TLS, and can reach only the executor's own calls.
 
 use super::super::needs::plain_path;
 use super::super::{AgentHttp, operator};
@@ -28,17 +27,17 @@ const SEARCHES_MAX: usize = 2;
 /// How many sockets are remembered with their owners.
 const SOCKETS_MAX: usize = 4_096;
 
-/// How often the stream of an unproven executor checks whether the cluster has become secure.
+/// How often an unauthenticated executor's stream checks whether the cluster has become secure.
 const MODE_POLL: Duration = Duration::from_secs(5);
 
 const INVALID: &str = "This executor's token is invalid, or its container has ended. Send the \
                        value of MESOS_EXECUTOR_AUTHENTICATION_TOKEN to the agent that set it.";
 
-/// The extension of a request from the executor in this container.
+/// A request extension that marks the request as coming from the executor in this container.
 #[derive(Clone, Debug)]
 pub(in super::super) struct OwnExecutor(pub(in super::super) ContainerId);
 
-/// The extension of an executor's request that needs no proof, because the cluster is not secure.
+/// A request extension for an executor that was not authenticated, because the cluster is insecure.
 #[derive(Clone, Debug)]
 pub(super) struct Unproven(Arc<Recognizer>, Arrival);
 
@@ -48,7 +47,8 @@ pub(in super::super) struct Recognizer {
     executors: ExecutorApi,
     gate: Gate,
     searches: Arc<Semaphore>,
-    /// By the cookies of sockets. Most executors send all their calls over one connection.
+    /// Caches the container of each socket, by socket cookie. Most executors send all calls over
+    /// one connection.
     sockets: Mutex<BTreeMap<u64, ContainerId>>,
 }
 
@@ -69,7 +69,7 @@ impl Recognizer {
         let from = arrival.from;
         let to = arrival.to;
         let searching = tokio::task::spawn_blocking(move || {
-            // The turn lasts as long as the search, also if the client leaves.
+            // Hold the permit until the search finishes, even if the client disconnects.
             let (_turn, containers) = (turn, &own.agent.executors);
             let socket = client_socket(from, to).inspect_err(|error| {
                 tracing::warn!("executors without a token are refused: no sock_diag: {error}");
@@ -94,8 +94,8 @@ impl Recognizer {
         ContainerId::new(&claims.cid).ok()
     }
 
-    /// The running executor in a container, with rights that are enough for nested containers of
-    /// its own user. Handlers confine it to its container.
+    /// The identity of the executor running in a container, with permission to launch nested
+    /// containers as its own user. Handlers confine it to its container.
     fn caller(&self, container_id: &ContainerId) -> Option<Caller> {
         let history = self.agent.history.lock();
         let executor = history.executor_in(container_id)?;
@@ -108,7 +108,7 @@ impl Recognizer {
             roles: all(),
             apps: all(),
             jobs: all(),
-            // A name that ends like a pattern must not cover other users.
+            // A user name that ends like a wildcard pattern must not match other users.
             users: Vec::from_iter(Some(owner.user).filter(|user| !user.ends_with('%'))),
             ..Rights::default()
         };
@@ -178,8 +178,8 @@ pub(in super::super) async fn intercept(
         if !is_of_executors || mode == Mode::Secure {
             return gate.run(Request::from_parts(head, body)).await;
         }
-        // The gate would cut the stream when the cluster becomes secure, and many executors end
-        // their tasks then.
+        // The gate would close the stream when the cluster becomes secure, which makes many
+        // executors kill their tasks.
         head.extensions.insert(Unproven(Arc::clone(&own), arrival));
         return serve(
             State(own.executors.clone()),

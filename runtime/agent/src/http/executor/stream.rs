@@ -23,7 +23,7 @@ pub(crate) fn channel() -> (mpsc::Sender<Bytes>, mpsc::Receiver<Bytes>) {
     mpsc::channel(RECORDS_MAX)
 }
 
-/// A streaming answer, and the sender for its records.
+/// A streaming response, and the sender for its records.
 pub(super) fn open(codec: Codec) -> (Response, mpsc::Sender<Bytes>) {
     let (sender, records) = channel();
     let mut response = Response::new(Body::new(Records::new(records)));

@@ -1,9 +1,9 @@
-//! Performs effects on containers and on the connections of their executors, in the order in which
-//! the state machine emitted them.
+//! Performs effects on containers and executor connections, in the order in which the state machine
+//! emitted them.
 //!
-//! Most of them take no time and are performed at once. Some wait for a disk or for the host's
-//! database of users, which may be slow. These are performed on another thread, so that the agent
-//! still answers its master. That thread also performs the effects that arrive meanwhile.
+//! Most effects are fast and run immediately. Some wait for a disk or for the host's user database,
+//! and run on another thread so that the agent stays responsive to its master. That thread also
+//! performs the effects that arrive in the meantime, to preserve their order.
 
 use crate::container::Containers;
 use crate::container::volumes::transfer;
@@ -96,7 +96,7 @@ impl Host {
     }
 }
 
-/// Items that are handled in order, on the thread that they come from or on another one.
+/// Keeps items in order, whether they are handled on the calling thread or on a worker thread.
 #[derive(Clone, Debug)]
 struct Turns<T> {
     /// `None` while no other thread handles items.
@@ -114,12 +114,11 @@ impl<T> Default for Turns<T> {
 /// Which thread handles an item.
 #[derive(Debug, PartialEq, Eq)]
 enum Turn<T> {
-    /// The caller, at once.
+    /// The caller handles the item immediately.
     Now(T),
-    /// The other thread, which handles earlier items.
+    /// The worker thread handles the item, after the earlier ones.
     Later,
-    /// Another thread, which the caller must start. It handles what [`Turns::next`] returns until
-    /// that is `None`.
+    /// The caller must start a worker thread, which calls [`Turns::next`] until it returns `None`.
     Elsewhere,
 }
 

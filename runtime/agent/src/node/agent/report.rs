@@ -1,4 +1,4 @@
-//! Keeps the message in which an agent registers again within the size of a frame.
+//! Keeps the agent's reregistration message within the maximum frame size.
 
 use std::sync::Arc;
 use tepui_core::message::agent::ToMaster;
@@ -10,8 +10,8 @@ use tepui_node::net::framing::FRAME_BYTES_MAX;
 const DESCRIPTIONS_BYTES_MAX: usize = FRAME_BYTES_MAX / 2;
 
 /// Shortens the descriptions of large tasks if the message would not fit otherwise. The master
-/// needs the removed fields only for display. Without the message, it would give up the agent and
-/// all its tasks.
+/// needs the removed fields only for display, but without the message it would consider the agent
+/// and all its tasks lost.
 pub(super) fn fitted(mut message: ToMaster) -> ToMaster {
     if let ToMaster::Reregister(report) = &mut message
         && wire::encoded_len(&**report) > DESCRIPTIONS_BYTES_MAX

@@ -125,7 +125,7 @@ impl Checks {
         Some(watch)
     }
 
-    /// Removes a task that has ended.
+    /// Removes a task that has exited.
     pub fn forget(&self, task_id: &TaskId) {
         self.table().remove(task_id);
     }
@@ -145,9 +145,9 @@ impl Checks {
                 return;
             };
             let (seen, cause) = checks.see(method, *time_limit, &watched).await;
-            tracing::debug!(task_id = %watched.task_id, ?kind, ?seen, cause, "looked at a task");
+            tracing::debug!(task_id = %watched.task_id, ?kind, ?seen, cause, "checked a task");
             let passed = passes(method, seen);
-            // Write the cause first: the result may end the task.
+            // Write the cause first, because the result may get the task killed.
             if !passed && matches!(kind, CheckKind::Health) {
                 checks.explain(&watched, &cause).await;
             }
@@ -162,7 +162,7 @@ impl Checks {
         });
     }
 
-    /// Returns the result of a check, and its description for the case that it has failed.
+    /// Runs a check. Returns its result, and the description to use if it has failed.
     async fn see(
         &self,
         method: &CheckMethod,
@@ -174,10 +174,7 @@ impl Checks {
             CheckMethod::Command(command) => {
                 let ended = self.containers.run_within(container, command, time_limit);
                 match ended.await {
-                    Ok(code) => (
-                        Seen::Exited(code),
-                        format!("it ended with exit code {code}"),
-                    ),
+                    Ok(code) => (Seen::Exited(code), format!("it exited with code {code}")),
                     Err(error) => (Seen::Nothing, error),
                 }
             }
@@ -186,7 +183,7 @@ impl Checks {
                 match client::status(network.as_deref(), address, path, time_limit).await {
                     Ok(status) => (
                         Seen::Answered(status),
-                        format!("{address} answered with status {status}"),
+                        format!("{address} returned status {status}"),
                     ),
                     Err(error) => (Seen::Nothing, error),
                 }
@@ -217,7 +214,8 @@ impl Checks {
 }
 
 impl Causes {
-    /// The line for a failed health check. `None` if it repeats the last one, or is one too many.
+    /// The line for a failed health check. `None` if it repeats the previous line, or the limit is
+    /// reached.
     fn line(&mut self, cause: &str) -> Option<String> {
         let cause: String = cause.chars().take(CAUSE_CHARS_MAX).collect();
         if self.last == cause || self.count == CAUSES_MAX {

@@ -1,5 +1,5 @@
-//! What an executor and its live tasks need together. Each new task of an executor asks for this,
-//! so it is kept up to date, and not added up each time.
+//! The combined resources of an executor and its live tasks. Every new task needs this sum, so it
+//! is maintained incrementally.
 
 use super::{ExecutorEntry, TaskEntry};
 use crate::container::kind;

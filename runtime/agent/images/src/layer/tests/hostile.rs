@@ -33,11 +33,11 @@ fn hostile_members_are_refused() {
         (Layer::new().hard_link("a", "etc/passwd"), "does not have"),
         (
             Layer::new().directory("b").hard_link("a", "b"),
-            "no file of the layer",
+            "not a file of the layer",
         ),
         (
             Layer::new().file(".wh.b", b"").hard_link("a", "b"),
-            "no file of the layer",
+            "not a file of the layer",
         ),
         (Layer::new().file("a/.wh...", b""), "whiteout without"),
         (Layer::new().file(".wh.", b""), "whiteout without"),

@@ -113,7 +113,7 @@ fn deletions_become_marks_of_overlayfs() {
             .directory("late/")
             .file("late/file", b"")
             .header(mark, b"")
-            // Deleted and made anew in the same layer.
+            // Deleted and recreated in the same layer.
             .file(".wh.new", b"")
             .file("new/file", b"")
             .file(".wh.file", b"")

@@ -24,10 +24,10 @@ const BLOCK: usize = 512;
 /// The bytes of that file with its header, and of the two empty blocks that end an archive.
 const TRAILER: usize = 4 * BLOCK;
 
-/// Each level needs open files.
+/// The maximum directory depth. Each level holds file descriptors open.
 const DEPTH_MAX: usize = 256;
 
-/// Other extended attributes belong to a host, or give a program privileges.
+/// Whether an extended attribute is archived. The others are host-specific, or grant privileges.
 fn is_copied(attribute: &[u8]) -> bool {
     attribute.starts_with(b"user.") || attribute.starts_with(b"system.posix_acl_")
 }

@@ -15,7 +15,7 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::PathBuf;
 use tar::{EntryType, Header};
 
-/// The memory for the names of files that have further names, in bytes.
+/// The memory limit for the names of hard-linked files, in bytes.
 const LINKS_BYTES_MAX: usize = 64 << 20;
 
 /// Further holes of a file are written as zeros. The reader accepts twice as many parts.
@@ -107,7 +107,8 @@ struct Packer<W> {
 }
 
 impl<W: Write> Packer<W> {
-    /// `place` may be open only as a path. Opening a pipe or a device would have effects.
+    /// Adds a file to the archive. `place` may be open with `O_PATH`, because really opening a pipe
+    /// or device has side effects.
     fn add(&mut self, place: &File, depth: usize) -> io::Result<()> {
         let found = place.metadata()?;
         let kind = found.file_type();
@@ -132,7 +133,7 @@ impl<W: Write> Packer<W> {
 
     fn directory(&mut self, directory: &File, found: &Metadata, depth: usize) -> io::Result<()> {
         if depth >= DEPTH_MAX {
-            return Err(refused("it lies in too many directories"));
+            return Err(refused("it is nested in too many directories"));
         }
         self.name.push(b'/');
         let records = self.attributes(directory)?;
@@ -278,7 +279,7 @@ impl<W: Write> Packer<W> {
     }
 }
 
-/// The offset and the length of each part of a file that is no hole.
+/// The offset and length of each data region of a sparse file.
 fn parts_of(file: &File, size: u64) -> io::Result<Vec<(u64, u64)>> {
     // The error means that nothing but a hole follows.
     let find = |wanted| match seek(file, wanted) {
@@ -293,7 +294,7 @@ fn parts_of(file: &File, size: u64) -> io::Result<Vec<(u64, u64)>> {
             true => find(SeekFrom::Hole(start))?.max(start),
             false => size,
         };
-        // GNU tar needs the empty part that a final hole gives.
+        // GNU tar requires the empty region that a trailing hole produces.
         parts.push((start, end - start));
         if end == size {
             return Ok(parts);

@@ -101,7 +101,7 @@ fn every_truncation_and_every_changed_byte_is_noticed() {
     };
     assert!(is_accepted(&archive));
     assert!(!is_accepted(&[&archive[..], &archive].concat()));
-    // The step is no divisor of a block, and still meets the end of each.
+    // The step does not divide the block size, but still hits the end of each block.
     let offsets = (0..archive.len()).filter(|at| at % 13 == 0 || at % BLOCK == 0);
     for at in offsets {
         assert!(!is_accepted(&archive[..at]), "cut at {at}");

@@ -15,7 +15,7 @@ use std::os::fd::AsFd;
 use std::path::PathBuf;
 use tar::EntryType;
 
-/// What a file without blocks counts for, so that the number of files is bounded too.
+/// The minimum size charged for a file, so that the number of files is bounded too.
 const FILE_BYTES_MIN: u64 = 128;
 
 /// The bytes that may follow the last member: the rest of the trailer, and one to notice more.
@@ -29,7 +29,7 @@ const DAMAGED: &str =
 pub struct Target {
     /// The volume's name in the archive.
     pub name: String,
-    /// The directory to create. No other process may have access to the directory around it.
+    /// The directory to create. No other process may have access to the parent directory.
     pub directory: PathBuf,
     /// The most disk space that the files may take.
     pub bytes_max: u64,
@@ -39,8 +39,8 @@ pub struct Target {
 /// and set-group-id bits. Only root keeps the owners.
 ///
 /// # Errors
-/// When the archive is invalid, truncated, damaged or too large, when it lacks a target, or when
-/// the disk refuses. The caller must then delete what was written.
+/// When the archive is invalid, truncated, damaged or too large, when it lacks a target, or when an
+/// I/O operation fails. The caller must then delete what was written.
 pub fn unpack(source: impl Read, targets: &[Target], trusts_programs: bool) -> io::Result<()> {
     let mut checking = Checking {
         source,
@@ -124,7 +124,7 @@ impl Unpacker<'_> {
             EntryType::Regular => self.file(&parent, name, &member, content)?,
             EntryType::Symlink => symlinkat(member.link.as_slice(), &parent, *name)?,
             EntryType::Fifo => mknodat(&parent, *name, FileType::Fifo, Mode::RUSR, 0)?,
-            _ => return Err(refused("it is no file, directory, link or pipe")),
+            _ => return Err(refused("it is not a file, directory, link or pipe")),
         }
         self.charge(&parent, name)?;
         self.describe(&parent, name, &member)
@@ -146,8 +146,8 @@ impl Unpacker<'_> {
         Ok(())
     }
 
-    /// Finishes all but the first `kept` open directories. Their contents would have changed their
-    /// times, and have inherited their ACLs.
+    /// Finishes all but the first `kept` open directories. Their metadata is set last, because
+    /// adding contents would change their times, and the contents would inherit their ACLs.
     fn close(&mut self, kept: usize) -> io::Result<()> {
         while self.open.len() > kept {
             let (directory, member) = self.open.pop().expect("the list is not empty");
@@ -269,7 +269,7 @@ fn parts(name: &[u8]) -> io::Result<Vec<&[u8]>> {
         return Err(refused("its name may lead out of the volume"));
     }
     match parts.len() > DEPTH_MAX + 1 {
-        true => Err(refused("it lies in too many directories")),
+        true => Err(refused("it is nested in too many directories")),
         false => Ok(parts),
     }
 }

@@ -20,7 +20,7 @@ const DIRECTORY: OFlags = OFlags::DIRECTORY
     .union(OFlags::NOFOLLOW)
     .union(OFlags::CLOEXEC);
 
-/// Makes a file system that has only these empty directories.
+/// Creates a file system that has only these empty directories.
 pub(super) fn make(directories: &[PathBuf]) -> Result<OwnedFd, String> {
     let attributes = MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NODEV;
     let cover = filesystem("tmpfs", &[("mode", "755"), ("size", "4k")], attributes)?;
@@ -49,7 +49,7 @@ fn make_directory(start: &OwnedFd, path: &Path) -> Result<OwnedFd, Errno> {
 /// Does nothing if it is visible there already.
 ///
 /// # Errors
-/// When the container has ended, or the kernel refuses.
+/// When the container has exited, or a system call fails.
 pub fn uncover(process: Process, source: &Path, target: &Path) -> Result<(), Error> {
     let what = format!("mount {}", target.display());
     let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
@@ -61,7 +61,7 @@ pub fn uncover(process: Process, source: &Path, target: &Path) -> Result<(), Err
         return Err(Error::Exited);
     }
     let within = || {
-        // A thread can only change its mounts if it has a working directory of its own.
+        // A thread can switch mount namespaces only after it has unshared its working directory.
         unshare(CloneFlags::CLONE_FS).cannot(&what)?;
         setns(&namespace, CloneFlags::CLONE_NEWNS).cannot(&what)?;
         attach(&copy, target).cannot(&what)

@@ -1,7 +1,7 @@
 //! The file systems of a container.
 //!
-//! Every mount is made without a name at first, and then attached to an open mount point. So it
-//! does not matter what other processes do to the paths meanwhile.
+//! Every mount is first created detached, and then attached to an open mount point, so other
+//! processes cannot interfere by changing paths.
 
 mod cover;
 mod owner;
@@ -31,7 +31,7 @@ use std::os::fd::OwnedFd;
 use std::path::Path;
 use system::System;
 
-/// The file systems of a container that was made.
+/// The result of setting up a container's file systems.
 pub(super) struct Made {
     pub(super) tree: Tree,
     /// Files and directories that will belong to the program's user.
@@ -40,9 +40,9 @@ pub(super) struct Made {
     pub(super) user_namespace: Option<OwnedFd>,
 }
 
-/// Makes the mounts of a container in this process' mount namespace. If the container has a root
-/// file system of its own, it is the root of this process and of the program's starter afterwards.
-/// Only such a container needs a `program` whose starter runs already.
+/// Sets up a container's mounts in this process's mount namespace. If the container has its own
+/// root file system, that becomes the root of this process and of the starter. Only such a
+/// container requires a `program` whose starter is already running.
 pub(super) fn make(spec: &ContainerSpec, program: Option<&mut Program>) -> Result<Made, String> {
     if !spec.has_own_mounts() {
         return Ok(Made {
@@ -58,7 +58,8 @@ pub(super) fn make(spec: &ContainerSpec, program: Option<&mut Program>) -> Resul
     // Files are made with exactly the permissions given.
     let host_umask = umask(Mode::empty());
     let owner = spec.id_map.map_or(0, |map| map.first);
-    // Do as much as possible before the starter is needed: it makes its user namespace meanwhile.
+    // Do as much as possible before waiting for the starter, which creates its user namespace
+    // concurrently.
     let mut system = System::make(spec, owner)?;
     let volumes = volumes::prepare(&spec.mounts)?;
     let mut user_namespace = None;
@@ -97,14 +98,14 @@ pub(super) fn make_console(tree: &Tree, terminal: &OwnedFd) -> Result<(), String
     let flags = OpenTreeFlags::OPEN_TREE_CLONE
         | OpenTreeFlags::OPEN_TREE_CLOEXEC
         | OpenTreeFlags::AT_EMPTY_PATH;
-    let copy = open_tree(terminal, "", flags).cannot("make the console")?;
+    let copy = open_tree(terminal, "", flags).cannot("create the console")?;
     tree.attach(&copy, Path::new("/dev/console"))
 }
 
 /// What lists of mounts show as the device of a container's file systems.
 const SOURCE: &str = "tepui";
 
-/// Makes a file system that is mounted nowhere yet.
+/// Creates a detached file system.
 fn filesystem(
     kind: &str,
     options: &[(&str, &str)],
@@ -119,10 +120,10 @@ fn filesystem(
         fsconfig_create(&fs)?;
         fsmount(&fs, FsMountFlags::FSMOUNT_CLOEXEC, attributes)
     };
-    make().cannot(format_args!("make a file system of type {kind}"))
+    make().cannot(format_args!("create a file system of type {kind}"))
 }
 
-/// Whether the container needs a view of its own on process ids.
+/// Whether the container needs its own `/proc`.
 fn has_own_pids(spec: &ContainerSpec) -> bool {
     spec.namespaces.pid != Namespace::Shared
 }

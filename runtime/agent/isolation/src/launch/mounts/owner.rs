@@ -6,7 +6,7 @@ use rustix::fs::{AtFlags, Dir, FileType, Gid, Mode, OFlags, Uid, chownat, fstat,
 use rustix::io::Errno;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
-/// What is nested deeper keeps its owner: each level needs open files.
+/// The maximum depth for changing owners. Each level holds file descriptors open.
 const DEPTH_MAX: usize = 256;
 
 /// Changes the owner of an open file, and its group unless that is `None`.
@@ -57,7 +57,7 @@ fn give_contents(directory: BorrowedFd<'_>, owner: (u32, u32), depth: usize) -> 
         };
         let found = fstat(&file)?;
         let is_directory = FileType::from_raw_mode(found.st_mode) == FileType::Directory;
-        // A file with several names may also be one outside of the directory.
+        // A file with several hard links may also have a name outside the directory.
         if !is_directory && found.st_nlink > 1 {
             continue;
         }

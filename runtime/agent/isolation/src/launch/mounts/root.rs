@@ -80,8 +80,9 @@ pub(super) fn open(
     }
 }
 
-/// Attaches a mount on top of the root directory. Paths start below it, so none leads there, but
-/// the kernel accepts it as a part of this namespace. It disappears together with the old root.
+/// Attaches a mount on top of the root directory. Path lookups start underneath it, so it is
+/// unreachable, but the kernel considers it part of this namespace. It disappears with the old
+/// root.
 pub(super) fn hide(mount: &OwnedFd) -> Result<(), Errno> {
     move_mount(mount, "", CWD, "/", MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH)
 }
@@ -99,7 +100,7 @@ fn directory(path: &Path) -> Result<OwnedFd, String> {
     open_file(path, flags, Mode::empty()).cannot(format_args!("open {}", path.display()))
 }
 
-/// Makes an independent copy of the mount that a directory is in. It starts at the directory.
+/// Creates an independent copy of the mount that a directory is in. It starts at the directory.
 fn copy(directory: &OwnedFd, flags: OpenTreeFlags) -> Result<OwnedFd, Errno> {
     let flags = flags
         | OpenTreeFlags::OPEN_TREE_CLONE
@@ -118,8 +119,8 @@ fn layer(path: &Path, user_namespace: Option<&OwnedFd>) -> Result<OwnedFd, Strin
     let layer = layer.cannot(format_args!("open {}", path.display()))?;
     mount_setattr_idmap(&layer, namespace)
         .cannot(format_args!("map the ids of {}", path.display()))?;
-    // Kernels before 6.15 only accept layers that have a place. Each covers its original, and
-    // disappears together with the old root.
+    // Kernels before 6.15 accept only attached mounts as layers. Each is attached over its
+    // original, and disappears with the old root.
     let both = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH;
     move_mount(&layer, "", &original, "", both).cannot(format_args!("mount {}", path.display()))?;
     Ok(layer)
@@ -166,8 +167,8 @@ fn overlay(
     made.map_err(|error| error + &messages(&fs))
 }
 
-/// Mounts an overlay with all its options in one text, which older kernels need. The text must fit
-/// into a page: that is enough for about 200 layers.
+/// Mounts an overlay with all options in one string, as older kernels require. The string must fit
+/// in a page, which is enough for about 200 layers.
 fn overlay_at_once(options: &str) -> Result<OwnedFd, String> {
     if options.len() > OPTIONS_BYTES_MAX {
         // The kernel would cut the text off, and mount only a part of the image.
@@ -184,7 +185,7 @@ fn overlay_at_once(options: &str) -> Result<OwnedFd, String> {
         Some(options.as_c_str()),
     )
     .cannot("mount the layers")?;
-    // Of all paths, this one leads to what is mounted on top of the root directory.
+    // This is the only path that leads to the mount on top of the root directory.
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
     open_file("/..", flags, Mode::empty()).cannot("open the mounted layers")
 }
@@ -239,7 +240,7 @@ mod tests {
     use rustix::mount::{MountPropagationFlags, mount_change};
     use std::fs;
 
-    /// Runs the function in a mount namespace of its own, if this is root.
+    /// Runs the function in its own mount namespace, if this is root.
     fn apart(test: impl FnOnce() + Send + 'static) {
         if !rustix::process::geteuid().is_root() {
             tepui_check::skip("needs root");

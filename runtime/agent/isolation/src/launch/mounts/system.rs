@@ -56,7 +56,7 @@ const HIDDEN: [&str; 13] = [
     "/sys/firmware",
 ];
 
-/// The size of `/dev/shm` in a container with a root of its own, unless the record has another.
+/// The size of `/dev/shm` in a container with a root of its own, unless the spec has another.
 const SHM_BYTES: u64 = 64 << 20;
 
 /// The size of `/dev/shm` for programs of the host, which may need as much as the host's has.
@@ -67,7 +67,7 @@ const PROC: &str = "/proc";
 /// The group of terminals, by custom.
 const TTY: u32 = 5;
 
-/// What the file systems of the kernel need never do.
+/// The mount flags that restrict the kernel's file systems.
 const HARMLESS: MountAttrFlags = MountAttrFlags::MOUNT_ATTR_NOSUID
     .union(MountAttrFlags::MOUNT_ATTR_NODEV)
     .union(MountAttrFlags::MOUNT_ATTR_NOEXEC);
@@ -81,7 +81,7 @@ pub(super) struct System {
 }
 
 impl System {
-    /// Makes the file systems. `owner` is the host's id of root in the container.
+    /// Creates the file systems. `owner` is the host's id of root in the container.
     pub(super) fn make(spec: &ContainerSpec, owner: u32) -> Result<System, String> {
         let is_complete = spec.root.is_some();
         let mut mounts = Vec::new();
@@ -136,12 +136,12 @@ impl System {
     }
 }
 
-/// Makes a `/proc` for the pid namespace of this process.
+/// Creates a `/proc` for the pid namespace of this process.
 pub(in crate::launch) fn proc() -> Result<OwnedFd, String> {
     filesystem("proc", &[], HARMLESS)
 }
 
-/// Makes a `/dev` with the devices that are safe in any container, and those of the record.
+/// Creates a `/dev` with the devices that are safe in any container, and those of the spec.
 fn devices(
     spec: &ContainerSpec,
     owner: u32,
@@ -165,15 +165,15 @@ fn devices(
         mkdirat(&dev, "pts", Mode::from_raw_mode(0o755))?;
         mkdirat(&dev, "shm", Mode::from_raw_mode(0o755))
     };
-    fill().cannot("make the devices of the container")?;
+    fill().cannot("create the devices of the container")?;
     for path in &spec.devices {
-        copy_device(path, &dev).cannot(format_args!("make the device {}", path.display()))?;
+        copy_device(path, &dev).cannot(format_args!("create the device {}", path.display()))?;
     }
     super::give(&dev, (owner, owner))?;
     Ok(dev)
 }
 
-/// Makes the same device as the host has at `path`, which must be below `/dev`.
+/// Creates the same device as the host has at `path`, which must be below `/dev`.
 fn copy_device(path: &Path, dev: &OwnedFd) -> Result<(), Errno> {
     let name = path.strip_prefix("/dev").map_err(|_| Errno::INVAL)?;
     let found = stat(path)?;

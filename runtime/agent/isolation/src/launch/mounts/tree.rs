@@ -1,4 +1,4 @@
-//! A tree of files in which paths mean what they mean to a process that has it as its root.
+//! A directory tree in which paths resolve as they would for a process that has it as its root.
 
 use super::super::Explain;
 use rustix::fs::{
@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 /// How many links are followed to a mount point that does not exist.
 const LINKS_MAX: usize = 8;
 
-/// How often a path is looked up again if it is changed meanwhile.
+/// How often a path is looked up again if it is changed in the meantime.
 const TRIES_MAX: usize = 32;
 
 /// How the kernel marks the file system of `/proc`.
@@ -34,7 +34,7 @@ pub(in super::super) struct Tree {
 }
 
 impl Tree {
-    /// The host's files, or those of this process' container.
+    /// The host's files, or those of this process's container.
     pub(in super::super) fn of_host() -> Result<Tree, String> {
         Tree::at(Path::new("/"))
     }
@@ -118,7 +118,7 @@ impl Tree {
             file => File::from(file.cannot(format_args!("open the container's {path}"))?),
         };
         if !file.metadata().is_ok_and(|found| found.is_file()) {
-            return Err(format!("the container's {path} is no file"));
+            return Err(format!("the container's {path} is not a regular file"));
         }
         let limit = u64::try_from(bytes_max).unwrap_or(u64::MAX);
         let mut bytes = Vec::new();
@@ -132,7 +132,7 @@ impl Tree {
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 
-    /// Attaches a mount that has no place yet.
+    /// Attaches a detached mount.
     pub(super) fn attach(&self, mount: &OwnedFd, path: &Path) -> Result<(), String> {
         let what = format_args!("mount {}", path.display()).to_string();
         let is_directory = is_directory(mount).cannot(&what)?;
@@ -303,6 +303,10 @@ mod tests {
                 .unwrap_err()
                 .contains("more than 9")
         );
-        assert!(tree.read("etc", 9).unwrap_err().contains("no file"));
+        assert!(
+            tree.read("etc", 9)
+                .unwrap_err()
+                .contains("not a regular file")
+        );
     }
 }

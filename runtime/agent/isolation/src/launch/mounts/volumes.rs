@@ -12,7 +12,7 @@ use std::io::Write;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::Path;
 
-/// Makes an independent copy of a mount.
+/// Creates an independent copy of a mount.
 const COPY: OpenTreeFlags = OpenTreeFlags::OPEN_TREE_CLONE.union(OpenTreeFlags::OPEN_TREE_CLOEXEC);
 
 /// Something that can be attached.
@@ -22,7 +22,7 @@ pub(super) struct Volume<'a> {
     access: Access,
     /// What will belong to the program's user.
     owned: Option<OwnedFd>,
-    /// Whether it belongs to the container, so that mount points may be created in it.
+    /// Whether the volume belongs to the container, so that mount points may be created in it.
     is_own: bool,
 }
 
@@ -36,8 +36,8 @@ enum Access {
     ReadAll,
 }
 
-/// Opens the sources of all mounts. None is attached before: a container without a root file system
-/// of its own could otherwise lead the source of one to the files of another, which it chose.
+/// Opens the sources of all mounts before attaching any. Otherwise a container without its own root
+/// file system could use one mount to redirect the source of another.
 pub(super) fn prepare(mounts: &[Mount]) -> Result<Vec<Volume<'_>>, String> {
     let mounts = mounts.iter();
     let opened = mounts.map(|mount| match mount {
@@ -136,13 +136,13 @@ fn tmpfs(directory: &Tmpfs) -> Result<Volume<'_>, String> {
     })
 }
 
-/// Makes a file that exists only in memory. Only the program's user can read a secret.
+/// Creates a file that exists only in memory. Only the program's user can read a secret.
 fn in_memory<'a>(target: &'a Path, contents: &[u8], is_secret: bool) -> Result<Volume<'a>, String> {
     let (name, mode) = match is_secret {
         true => ("secret", 0o400),
         false => ("file", 0o444),
     };
-    let what = format!("make the {name} {}", target.display());
+    let what = format!("create the {name} {}", target.display());
     let attributes = MountAttrFlags::MOUNT_ATTR_NOSUID
         | MountAttrFlags::MOUNT_ATTR_NODEV
         | MountAttrFlags::MOUNT_ATTR_NOEXEC;
@@ -152,7 +152,7 @@ fn in_memory<'a>(target: &'a Path, contents: &[u8], is_secret: bool) -> Result<V
     let mut file = File::from(file);
     file.write_all(contents).cannot(&what)?;
     let copy = match open_tree(&memory, name, COPY) {
-        // Kernels before 6.15 only copy mounts that have a place.
+        // Kernels before 6.15 can copy only attached mounts.
         Err(Errno::INVAL) => {
             root::hide(&memory).cannot(&what)?;
             let copy = open_tree(&memory, name, COPY);

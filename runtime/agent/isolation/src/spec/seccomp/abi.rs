@@ -1,5 +1,5 @@
-//! The interfaces through which programs call the kernel. A 64-bit kernel has a second one for
-//! 32-bit programs, with other numbers for the same calls.
+//! System call ABIs. A 64-bit kernel has a second ABI for 32-bit programs, with different numbers
+//! for the same calls.
 
 use std::collections::BTreeMap;
 use std::env::consts::ARCH;
@@ -7,9 +7,9 @@ use syscalls::{aarch64, arm, x86, x86_64};
 
 #[derive(Clone, Copy, Debug)]
 pub(in crate::spec) struct Abi {
-    /// Its name in Docker's profiles.
+    /// The ABI's name in Docker's profiles.
     pub(in crate::spec) name: &'static str,
-    /// Its number in filters, one of the kernel's `AUDIT_ARCH_*`.
+    /// The ABI's number in filters, one of the kernel's `AUDIT_ARCH_*`.
     pub(super) audit: u32,
     call: fn(usize) -> Option<&'static str>,
     /// Calls that the crate `syscalls` lacks, or that profiles name differently.
@@ -53,7 +53,7 @@ pub(in crate::spec) const ARM: Abi = Abi {
     ],
 };
 
-/// Only valid on such a host.
+/// This ABI is only valid on a RISC-V host.
 const RISCV64: Abi = Abi {
     name: "SCMP_ARCH_RISCV64",
     audit: 0xc000_00f3,
@@ -62,7 +62,7 @@ const RISCV64: Abi = Abi {
 };
 
 impl Abi {
-    /// Those of this host. The first is that of the agent itself.
+    /// The ABIs of this host, starting with the agent's own.
     pub(in crate::spec) fn of_host() -> Result<&'static [Abi], String> {
         match ARCH {
             "x86_64" => Ok(&[X86_64, X86]),
@@ -85,7 +85,7 @@ impl Abi {
     }
 }
 
-/// The second way to make a call on 32-bit x86: another call, and the first argument for it.
+/// The multiplexed form of a call on 32-bit x86: the multiplexing call and its first argument.
 pub(in crate::spec) fn multiplexed(name: &str) -> Option<(&'static str, u64)> {
     const GROUPS: [(&str, u64, &str); 4] = [
         (

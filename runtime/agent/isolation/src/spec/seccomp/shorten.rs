@@ -12,7 +12,8 @@ fn is_conditional(one: &sock_filter) -> bool {
     one.code & CLASS == JUMP && one.code != JUMP
 }
 
-/// The same filter, in which the branches with the same answer end at the same instruction.
+/// Returns an equivalent filter in which branches with the same result share one return
+/// instruction.
 pub(super) fn share_answers(program: &[sock_filter]) -> BpfProgram {
     let mut longest_jump_to = vec![0; program.len()];
     for (place, one) in program.iter().enumerate() {
@@ -24,14 +25,14 @@ pub(super) fn share_answers(program: &[sock_filter]) -> BpfProgram {
             *longest = length.max(*longest);
         }
     }
-    // Jumps only lead forward, so the result is built from its end. Places in it count from there.
+    // Jumps only go forward, so build the result backwards. Positions are counted from its end.
     let mut result = BpfProgram::new();
     let mut moved_to = vec![0; program.len()];
     let mut answers = BTreeMap::new();
     for (place, one) in program.iter().enumerate().rev() {
         let next = result.len();
         if one.code == RETURN {
-            // Any other instruction may continue with this one, also a gate.
+            // Any other instruction, including a gate, may fall through to this one.
             let before = program[..place].last();
             let is_only_jumped_to =
                 before.is_some_and(|before| before.code == RETURN || is_conditional(before));

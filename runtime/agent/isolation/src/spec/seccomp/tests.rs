@@ -14,7 +14,7 @@ fn answer_with(capabilities: u64, filter: &Seccomp, number: u32, arguments: &[u6
     run(&filter.fit(capabilities), &own, number, arguments)
 }
 
-/// The answer to a program of some architecture, without capabilities.
+/// The filter's result for a program of this architecture that has no capabilities.
 fn answer_on(abi: &Abi, filter: &Seccomp, name: &str, arguments: &[u64]) -> u32 {
     run(&filter.fit(0), abi, abi.calls()[name], arguments)
 }
@@ -270,7 +270,7 @@ fn a_shortened_filter_gives_the_same_answers() {
         with: 1,
         without: 0,
     };
-    // With many different answers, some are too far away to be shared.
+    // With many different results, some return instructions are too far away to be shared.
     for kinds in [2, 7, 90] {
         let mut rules = Rules::new(&[X86_64, X86], SeccompAction::Errno(1), None);
         for (place, name) in (0_u32..).zip(X86_64.calls().into_keys()) {

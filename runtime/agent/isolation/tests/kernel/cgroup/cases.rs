@@ -1,4 +1,4 @@
-//! What must hold whichever versions of cgroups a host has.
+//! Test cases that must pass with any cgroup version.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -13,7 +13,7 @@ const MIB: u64 = 1 << 20;
 /// Longer than anything here takes, even on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The groups of one case. They are removed at its end, and nothing may be left.
+/// The cgroups of one test case. Dropping the value removes them and checks that nothing is left.
 struct Bed {
     name: String,
     groups: Groups,
@@ -83,7 +83,7 @@ fn run(group: &Group, script: &str) -> ExitStatus {
     start(group, script).wait().unwrap()
 }
 
-/// Ends and removes a group. A process that is killed may end after the shell that started it.
+/// Kills and removes a cgroup. A killed process may exit after the shell that started it.
 fn end(group: &Group) {
     group.end(TIMEOUT).unwrap();
     group.remove().unwrap();
@@ -113,7 +113,7 @@ fn a_container_cannot_exceed_its_memory() {
     let watch = group.out_of_memory().unwrap();
     let status = run(&group, &format!("{}; exit 7", use_memory(100)));
     match &watch {
-        // Version 1 kills one process, and the caller must end the rest.
+        // cgroup v1 kills only one process, and the caller must kill the rest.
         Some(watch) => {
             assert!(watch.wait(Some(TIMEOUT)));
             assert_eq!(status.code(), Some(7));
@@ -159,7 +159,7 @@ fn a_fork_bomb_is_stopped_and_ended() {
         ..limits()
     };
     let group = bed.create(&limits);
-    // Sessions of their own and a closed parent do not hide processes.
+    // Processes cannot escape by starting a new session or by becoming orphans.
     let bomb = "for i in $(seq 9); do setsid sleep 1000 & done; while :; do (sleep 1000 &); done";
     let mut shell = start(&group, &format!("{{ {bomb}; }} 2>/dev/null"));
     let count = || group.statistics(&limits).threads.unwrap();
@@ -383,7 +383,8 @@ fn only_old_empty_groups_are_swept() {
 #[test]
 #[ignore = "all_cases_hold_with_only_version_2 runs it"]
 fn entering_can_be_sped_up() {
-    // The option is for the whole host. Only change that of a kernel which is there for the test.
+    // The option affects the whole host, so change it only on a kernel that was booted for the
+    // test.
     if std::env::var_os("OWN_KERNEL").is_none() {
         return tepui_check::skip("needs a kernel of its own");
     }

@@ -1,5 +1,6 @@
-//! An agent that starts in the group in which it must make its own: in a container, or in a service
-//! with `Delegate=yes`. Only the kernel of [`super::uml`] is sure to have the controllers for this.
+//! Tests an agent that must create its cgroups below the one it starts in: in a container, or in a
+//! service with `Delegate=yes`. Only the kernel of [`super::uml`] is guaranteed to have the
+//! required controllers.
 
 use std::process::Command;
 
@@ -9,7 +10,7 @@ const ENTER: &str = "exec 9<\"$0\"; cd /sys/fs/cgroup
     echo '+cpu +memory +pids' >cgroup.subtree_control
     mkdir around-$$; cd around-$$; echo 0 >cgroup.procs";
 
-/// Hides all groups but the own one.
+/// Hides all cgroups except the process's own.
 const CONTAINER: &str = "unshare --cgroup --mount sh -ec \
     'cd /; umount -l /sys/fs/cgroup; mount -t cgroup2 none /sys/fs/cgroup; exec \"$@\"' sh";
 

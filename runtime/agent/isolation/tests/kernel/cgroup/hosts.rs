@@ -1,4 +1,4 @@
-//! Runs all cases as if the host lacked one of its hierarchies, and as an ordinary user.
+//! Runs all cases with one cgroup hierarchy unmounted, and as an unprivileged user.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

@@ -1,4 +1,4 @@
-//! What must hold for containers with networks.
+//! Test cases for containers with networks.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -265,7 +265,7 @@ fn the_next_agent_recovers_and_sweeps() {
 fn nothing_is_left_if_the_agent_dies_while_a_plugin_runs() {
     let bed = Bed::new();
     let at = |name: &str| bed.directory.path().join(name);
-    // It does the work of `firewall`, but late.
+    // This plugin behaves like `firewall`, but after a delay.
     let script = format!(
         "cd {}; test $CNI_COMMAND = DEL || {{ touch began; sleep 1; }}\n\
          /usr/lib/cni/firewall; test $CNI_COMMAND = DEL || touch ended",
@@ -273,7 +273,7 @@ fn nothing_is_left_if_the_agent_dies_while_a_plugin_runs() {
     );
     bed.install("slow", &script);
     bed.configure("10-front.conflist", &FRONT.replace("portmap", "slow"));
-    // The first agent never learns of the plugin's end.
+    // The first agent never sees the plugin exit.
     let settings = bed.networks.settings().clone();
     let first = Networks::new(settings, Arc::new(Dying(at("plugins/slow"))));
     let attaching = thread::spawn(move || first.attach("x", &joins(&["front"])));
@@ -296,8 +296,8 @@ fn nothing_is_left_if_the_agent_dies_while_a_plugin_runs() {
 fn a_plugin_that_hangs_while_it_detaches_is_killed_by_the_next_agent() {
     let bed = Bed::new();
     let at = |name: &str| bed.directory.path().join(name);
-    // The first call to detach hangs, and keeps a pipe open. Its shell stays: during an `exec`, a
-    // process has no environment to be found by.
+    // The first detach call hangs and keeps a pipe open. The script avoids `exec`, during which a
+    // process has no environment and could not be found.
     let script = format!(
         "cd {}; test $CNI_COMMAND = DEL && mkdir hangs && {{ sleep 1000 >pipe; exit; }}\n\
          exec /usr/lib/cni/firewall",
@@ -325,7 +325,7 @@ fn a_plugin_that_hangs_while_it_detaches_is_killed_by_the_next_agent() {
     bed.assert_clean();
 }
 
-/// Ends its thread as soon as it has started this program.
+/// Simulates a dying agent: the thread exits right after it has started this program.
 #[derive(Debug)]
 struct Dying(PathBuf);
 

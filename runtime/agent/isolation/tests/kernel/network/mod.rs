@@ -1,6 +1,6 @@
 //! Networks of containers, with the real plugins of the distribution.
 //!
-//! The cases run in network and mount namespaces of their own, so they do not touch the host's
+//! The cases run in their own network and mount namespaces, so they do not touch the host's
 //! network, firewall or address leases. They need root, and are skipped without it.
 
 mod cases;
