@@ -1,4 +1,4 @@
-//! The agents of an export, with what is free on each.
+//! The agents of an export, with their free resources.
 
 use crate::quota::Usage;
 use crate::{Error, STEPS_DEFAULT, UsedNetworks};
@@ -20,15 +20,16 @@ use tepui_workload::{is_maintenance_due, reservation_key};
 #[derive(Debug)]
 pub struct Agents<'a> {
     pub export: &'a Export,
-    /// In the order of their ids.
+    /// All agents, ordered by id.
     pub all: Vec<Host<'a>>,
-    /// The open agents, those with the most free CPUs first.
-    pub by_room: Vec<usize>,
-    /// How many agents are not unreachable, and how many of these do not answer.
+    /// The indices of the agents that send offers, those with the most free CPUs first.
+    pub by_free_cpus: Vec<usize>,
+    /// How many agents are not marked unreachable. The next field counts the unresponsive ones
+    /// among them.
     pub admitted: usize,
-    pub silent: usize,
+    pub unresponsive: usize,
     pub usage: Usage,
-    /// Whether some resources are reserved for a role, and not for one instance.
+    /// Whether any agent has resources that are reserved for a role rather than for one instance.
     pub has_reservations: bool,
     pub networks: UsedNetworks,
     /// The keys of the volumes whose data is missing.
@@ -36,9 +37,9 @@ pub struct Agents<'a> {
     /// The ids of the apps with a volume that their scheduler has not found yet.
     pub with_unknown_volumes: BTreeSet<PathId>,
     known_volumes: BTreeSet<Arc<str>>,
-    /// What is left of the bound on the work.
+    /// The remaining computation budget. See [`STEPS_DEFAULT`].
     pub steps: Cell<u64>,
-    /// For the choice of ports.
+    /// The generator from which ports are chosen.
     pub rng: Rng,
     /// The agent and the resources of each instance of an app, with those of its executor.
     used: BTreeMap<FrameworkId, BTreeMap<TaskId, (usize, Resources)>>,
@@ -48,22 +49,22 @@ pub struct Agents<'a> {
 pub struct Host<'a> {
     pub id: &'a AgentId,
     pub exported: &'a tepui_export::Agent,
-    /// What constraints see of it.
+    /// The agent as constraints see it.
     pub agent: Arc<tepui_workload::Agent>,
     pub total: Resources,
     pub free: Resources,
-    /// What is in use, allocated to its roles.
+    /// The resources in use, each allocated to its role.
     pub used: Vec<Resources>,
-    /// The tasks of other frameworks than those of apps, each with the index of its framework.
+    /// The tasks of frameworks that are not app schedulers, each with the index of its framework.
     pub foreign: Vec<(usize, &'a tepui_export::Task)>,
-    /// Whether the master offers it.
+    /// Whether the master sends offers for this agent.
     pub is_open: bool,
-    /// Whether its tasks are being killed.
+    /// Whether the agent's tasks are being killed.
     pub is_draining: bool,
-    /// Whether apps move their tasks away, because its maintenance is due.
+    /// Whether apps move their tasks away, because the agent's maintenance is due.
     pub is_evacuated: bool,
     is_remote: bool,
-    /// Without a framework, a role and resources.
+    /// A template for the agent's offers, without a framework, a role or resources.
     blank: Offer,
 }
 
@@ -75,13 +76,13 @@ impl<'a> Agents<'a> {
             .map(|(id, agent)| Host::of(export, id, agent));
         let states = export.agents.values().map(|agent| agent.state);
         let admitted = states.filter(|state| !matches!(state, AgentState::Unreachable(_)));
-        let silent = admitted.clone().filter(|one| *one == AgentState::Silent);
+        let unresponsive = admitted.clone().filter(|one| *one == AgentState::Silent);
         let mut agents = Agents {
             export,
             all: all.collect::<Result<_, _>>()?,
-            by_room: Vec::new(),
+            by_free_cpus: Vec::new(),
             admitted: admitted.count(),
-            silent: silent.count(),
+            unresponsive: unresponsive.count(),
             usage: Usage::default(),
             has_reservations: false,
             networks: UsedNetworks::default(),
@@ -126,7 +127,8 @@ impl<'a> Agents<'a> {
                 self.all[agent].used.push(resources.clone());
             }
         }
-        (self.used).extend(framework.info.id.clone().map(|id| (id, instances)));
+        self.used
+            .extend(framework.info.id.clone().map(|id| (id, instances)));
     }
 
     /// Frees the resources of an instance that is being killed. Call this before [`Self::sort`].
@@ -136,7 +138,7 @@ impl<'a> Agents<'a> {
         }
     }
 
-    /// Call this before [`Self::sort`].
+    /// Records the volumes that a scheduler has a record of. Call this before [`Self::sort`].
     pub fn add_known_volumes(&mut self, services: &Services) {
         let known = &mut self.known_volumes;
         known.extend(services.volumes().into_iter().map(|one| one.key));
@@ -149,7 +151,8 @@ impl<'a> Agents<'a> {
         );
     }
 
-    /// Computes what is free.
+    /// Computes the free resources of each agent and the usage of quotas, and sorts the agents by
+    /// free CPUs.
     pub fn sort(&mut self) {
         let kept = self.all.iter().flat_map(|host| &host.exported.kept);
         let keys = kept
@@ -173,16 +176,16 @@ impl<'a> Agents<'a> {
             items.any(|one| one.kind.reserved_role().is_some() && reservation_key(one).is_none());
         self.usage = Usage::of(self.export, &self.all);
         let open = (0..self.all.len()).filter(|index| self.all[*index].is_open);
-        self.by_room = open.collect();
+        self.by_free_cpus = open.collect();
         let cpus = |index: &usize| Reverse(self.all[*index].free.scalar("cpus"));
-        self.by_room.sort_by_cached_key(cpus);
+        self.by_free_cpus.sort_by_cached_key(cpus);
     }
 
     pub fn index(&self, id: &AgentId) -> Option<usize> {
         self.all.binary_search_by(|host| host.id.cmp(id)).ok()
     }
 
-    /// `None` if the master does not list the instance.
+    /// Returns the resources of an instance, or `None` if the master does not list it.
     pub fn used_by(&self, framework_id: &FrameworkId, task_id: &TaskId) -> Option<&Resources> {
         let (_, resources) = self.used.get(framework_id)?.get(task_id)?;
         Some(resources)
@@ -261,7 +264,8 @@ impl<'a> Host<'a> {
     }
 }
 
-/// Revocable resources are no part of an agent's total, and a shared volume stays available.
+/// Whether using this resource reduces what is free. Revocable resources are not part of an agent's
+/// total, and a shared volume stays available.
 pub fn is_exclusive(item: &Resource) -> bool {
     !item.kind.revocable && !item.kind.shared
 }

@@ -1,10 +1,10 @@
-//! Whether a change of apps, or a run of a job, fits.
+//! Predicts whether a change of apps, or a run of a job, fits into the cluster.
 
+use crate::available::Available;
 use crate::orders::Question;
 use crate::progress::Progress;
-use crate::room::Room;
 use crate::work::Work;
-use crate::{Capacity, Doubt, Error, Verdict};
+use crate::{Capacity, Error, Uncertainty, Verdict};
 use alloc::collections::BTreeMap;
 use alloc::rc::Rc;
 use alloc::sync::Arc;
@@ -18,16 +18,16 @@ use tepui_services::placement::{AppPlacement, UpgradeLimits};
 use tepui_services::{ActionKind, AppDifference, Change, Changed, Definition, PathId, Services};
 use tepui_workload::Census;
 
-/// The answer about a change.
+/// The prediction for a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Prediction {
-    /// Whether it fits.
+    /// Whether the change fits.
     pub verdict: Verdict,
-    /// How many instances its apps should have afterwards.
+    /// How many instances the changed apps should have afterwards.
     pub instances: usize,
 }
 
-/// How far the upgrades go that wait for a person.
+/// Whether to assume that users approve the rolling updates that wait for them.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Approval {
     Pending,
@@ -44,7 +44,7 @@ struct Planned<'a> {
 }
 
 impl Planned<'_> {
-    /// The rules for the tasks of `app` during an action.
+    /// Returns the placement rules for the tasks of `app` during an action.
     fn placement(&self, app: &AppDifference, kind: ActionKind) -> AppPlacement {
         let definition = app
             .after
@@ -53,9 +53,11 @@ impl Planned<'_> {
             .expect("an app exists before or after its change");
         let mut placement = self.services.placement_after(definition, Some(kind));
         let is_paused = self.changed.is_paused;
-        let keeps_version =
-            (app.before.as_ref()).is_some_and(|before| before.app.same_tasks(&definition.app));
-        // Scaling does not approve a held version. A restart does, unless it begins paused.
+        let keeps_version = app
+            .before
+            .as_ref()
+            .is_some_and(|before| before.app.same_tasks(&definition.app));
+        // Scaling does not approve a held version. A restart does, unless it starts paused.
         let is_restart = matches!(self.change, Change::Restart(_));
         let stays_held = keeps_version && (is_paused || !is_restart);
         if self.approval == Approval::Pending
@@ -67,20 +69,23 @@ impl Planned<'_> {
             placement = held;
         }
         if is_paused && kind == ActionKind::Scale {
-            placement.paused_at = app.before.as_ref().map(|one| one.app.instances as usize);
+            placement.paused_at = app
+                .before
+                .as_ref()
+                .map(|definition| definition.app.instances as usize);
         }
         placement
     }
 }
 
 impl<'a> Capacity<'a> {
-    /// Whether the deployment of a change would find room for all its steps.
+    /// Predicts whether there is capacity for all steps of a change's deployment.
     ///
-    /// An export has no commands, so a whole definition counts as a new version, unless it has gone
-    /// through [`Capacity::keep_programs`].
+    /// An export contains no commands, so a complete definition counts as a new version unless it
+    /// was passed through [`Capacity::keep_programs`].
     ///
     /// # Errors
-    /// If the scheduler is unknown, or would refuse the change.
+    /// If the scheduler is unknown, or would reject the change.
     pub fn predict(
         &mut self,
         scheduler: &FrameworkId,
@@ -89,7 +94,9 @@ impl<'a> Capacity<'a> {
     ) -> Result<Prediction, Error> {
         let changed = self.plan(scheduler, change, force)?;
         let subjects = self.subjects(scheduler, change, &changed, Approval::Pending)?;
-        let is_held = (subjects.iter()).any(|one| one.work.is_held || one.stops_at_canaries);
+        let is_held = subjects
+            .iter()
+            .any(|progress| progress.work.is_held || progress.stops_at_canaries);
         let refills = refills(&subjects);
         let prediction = self.prediction(subjects);
         if !is_held || changed.is_paused || prediction.verdict != Verdict::Fits {
@@ -101,19 +108,20 @@ impl<'a> Capacity<'a> {
             && let Some(first) = refills.first()
         {
             // The instances that start before the approval must be replaced after it. They are
-            // counted as if they never stopped, so a lack of capacity is only possible.
+            // counted as if they never stopped, so a shortfall here is possible but not certain.
             let name = first.work.name.clone();
             let mut both = [refills, subjects].concat();
-            both.sort_by_key(|one| one.step);
+            both.sort_by_key(|progress| progress.step);
             if self.prediction(both).verdict != Verdict::Fits {
-                prediction.verdict = Verdict::CannotTell(Doubt::OpenDeployment(name));
+                prediction.verdict = Verdict::CannotTell(Uncertainty::OpenDeployment(name));
             }
         }
         Ok(prediction)
     }
 
-    /// Gives the definitions in a change the commands of the export, so that an app counts as
-    /// unchanged unless something else differs. `replaced` are left as they are.
+    /// Copies the export's placeholder commands into the definitions of a change, so that an app
+    /// counts as unchanged unless something else differs. The apps in `replaced` are left as they
+    /// are.
     pub fn keep_programs(&self, scheduler: &FrameworkId, change: &mut Change, replaced: &[PathId]) {
         let Some(services) = self.schedulers.get(scheduler) else {
             return;
@@ -132,7 +140,8 @@ impl<'a> Capacity<'a> {
         });
     }
 
-    /// Lets a change take its room before the changes and runs of all later questions.
+    /// Assumes that a change has been made, so that it takes its capacity first in all later
+    /// predictions.
     ///
     /// # Errors
     /// As [`Capacity::predict`].
@@ -171,7 +180,9 @@ impl<'a> Capacity<'a> {
         let mut subjects = Vec::new();
         for (step, actions) in deployment.steps.iter().enumerate() {
             for action in actions.iter().filter(|one| one.kind != ActionKind::Start) {
-                let found = (deployment.apps).binary_search_by(|app| app.id.cmp(&action.app));
+                let found = deployment
+                    .apps
+                    .binary_search_by(|app| app.id.cmp(&action.app));
                 let app = &deployment.apps[found.expect("each action has its app")];
                 subjects.extend(self.subjects_of_action(&planned, app, action.kind, step));
             }
@@ -189,12 +200,12 @@ impl<'a> Capacity<'a> {
                 }
             }
         }
-        subjects.sort_by_key(|one| one.step);
+        subjects.sort_by_key(|progress| progress.step);
         Ok(subjects)
     }
 
-    /// The app of one action. Its previous version comes first, if the scheduler starts missing
-    /// instances of that before the canaries.
+    /// Returns the work of one action. If the scheduler starts missing instances of the app's
+    /// previous version before the canaries, that version comes first.
     fn subjects_of_action(
         &self,
         planned: &Planned<'_>,
@@ -209,7 +220,9 @@ impl<'a> Capacity<'a> {
             let deployment = &planned.changed.deployment;
             let now = self.agents.now();
             let previous =
-                (planned.services).version_beside_canaries(planned.change, deployment, app, now);
+                planned
+                    .services
+                    .version_beside_canaries(planned.change, deployment, app, now);
             placement.canaries = 0;
             if let Some(previous) = previous {
                 let canaries = placement.definition.app.rollout.canaries as usize;
@@ -224,7 +237,7 @@ impl<'a> Capacity<'a> {
             None => Vec::from([subject(work, kind, step_of_own(step))]),
             // Which version gets which volume is not modelled.
             Some(previous) if previous.has_volumes() => {
-                work.doubt_if_fits = Some(Doubt::OpenDeployment(previous.name));
+                work.uncertainty_if_fits = Some(Uncertainty::OpenDeployment(previous.name));
                 Vec::from([subject(work, kind, step_of_own(step))])
             }
             Some(previous) => {
@@ -242,7 +255,8 @@ impl<'a> Capacity<'a> {
         Work::of_app(&self.agents, planned.framework, planned.services, placement)
     }
 
-    /// The previous version of an app, if that gets further instances before the canaries start.
+    /// Returns the work of an app's previous version, if that gets more instances before the
+    /// canaries start.
     fn refill(
         &self,
         planned: &Planned<'_>,
@@ -254,17 +268,21 @@ impl<'a> Capacity<'a> {
         // Other old instances are the canaries of an abandoned version, and are replaced.
         let mut placement = planned.services.placement_after(previous, None);
         let all = placement.instances.iter();
-        let staying = all.filter(|one| !one.task.is_outdated).count();
+        let staying = all.filter(|instance| !instance.task.is_outdated).count();
         if staying >= wanted || previous.app.every_agent {
             return None;
         }
         placement.wanted = wanted + (placement.instances.len() - staying);
         let work = self.work(planned, placement);
         // The canaries do not wait for a version that cannot start.
-        work.why_blocked.is_none().then_some(work)
+        if work.why_blocked.is_none() {
+            Some(work)
+        } else {
+            None
+        }
     }
 
-    /// Puts the steps of `subjects` after those of the changes that are assumed.
+    /// Appends the steps of `subjects` to those of the changes from [`Capacity::assume`].
     fn after_earlier(&self, mut subjects: Vec<Progress>) -> Vec<Progress> {
         let first_step = self.earlier.last().map_or(0, |last| last.step + 1);
         for progress in &mut subjects {
@@ -274,29 +292,31 @@ impl<'a> Capacity<'a> {
         all.retain(|earlier| {
             !subjects
                 .iter()
-                .any(|one| one.work.is_same_app(&earlier.work))
+                .any(|progress| progress.work.is_same_app(&earlier.work))
         });
         all.extend(subjects);
         all
     }
 
     fn prediction(&self, subjects: Vec<Progress>) -> Prediction {
-        // An app's own entry follows that of its previous version.
-        let goals = subjects.iter().map(|one| (&one.work.name, one.work.wanted));
+        // An app can occur twice. The map keeps the later entry, which is that of the new version.
+        let goals = subjects
+            .iter()
+            .map(|progress| (&progress.work.name, progress.work.wanted));
         let instances = BTreeMap::from_iter(goals).into_values().sum();
         let subjects = self.after_earlier(subjects);
-        // Apps that begin to wait in the same step are served in the order of their ids.
+        // Apps that start waiting in the same step get offers in the order of their ids.
         let is_ordered = subjects.iter().all(|one| {
             let mut waiting = self.stuck.iter().chain(&self.advancing);
             !one.has_kills() && !waiting.any(|other| other.work.is_same_app(&one.work))
         });
         let mut hidden = Resources::EMPTY;
-        // What waits has no use for the room that is free now.
+        // Waiting work does not fit into what is free now, but it competes for what kills release.
         if subjects.iter().any(Progress::has_kills) {
             hidden = self.waiting.clone();
         }
         let verdict = self.decide(&Question {
-            room: Room::new(&self.agents),
+            available: Available::new(&self.agents),
             subjects,
             is_ordered,
             hidden,
@@ -313,7 +333,7 @@ impl<'a> Capacity<'a> {
         Ok(self.prediction(subjects).verdict)
     }
 
-    /// Like [`Capacity::assume`], for a run that has not ended by then.
+    /// Like [`Capacity::assume`], for a run that is still in progress during later predictions.
     ///
     /// # Errors
     /// If the scheduler is unknown.
@@ -333,7 +353,8 @@ impl<'a> Capacity<'a> {
         let framework = self.framework(scheduler)?;
         let role = framework.info.roles.first().cloned().unwrap_or_default();
         let mut census = Census::new(&job.constraints);
-        // Otherwise the run waits until the previous one has ended.
+        // Only a concurrent job's constraints count its running tasks. Other jobs wait until the
+        // previous run has finished.
         if job.concurrent {
             for task in framework.tasks.iter().filter(|task| job.has_task(&task.id)) {
                 if let Some(agent) = self.agents.index(&task.agent_id) {
@@ -343,8 +364,8 @@ impl<'a> Capacity<'a> {
         }
         let mut work = Work::new(framework, job.name.as_str(), role, job.needs(), 1);
         work.census = RefCell::new(census);
-        work.note_secrets(&self.agents, job.secrets.names());
-        work.note_gaps(&self.agents);
+        work.check_secrets(&self.agents, job.secrets.names());
+        work.check_gaps(&self.agents);
         Ok(subject(work, ActionKind::Scale, 0))
     }
 
@@ -355,7 +376,8 @@ impl<'a> Capacity<'a> {
     }
 }
 
-/// The subjects that start instances of a previous version before an approval, as mere rivals.
+/// Returns the subjects that start instances of a previous version before an approval. They get no
+/// goal, so they only compete for capacity.
 fn refills(subjects: &[Progress]) -> Vec<Progress> {
     let mut refills = Vec::new();
     for one in subjects {
@@ -370,7 +392,8 @@ fn refills(subjects: &[Progress]) -> Vec<Progress> {
     refills
 }
 
-/// In each step of a deployment, previous versions get their missing instances first.
+/// Each deployment step is split in two: first the previous versions get their missing instances,
+/// then the new versions start.
 const fn step_of_previous(step: usize) -> usize {
     2 * step
 }
@@ -385,13 +408,13 @@ fn subject(mut work: Work, action: ActionKind, step: usize) -> Progress {
         work.limits = UpgradeLimits::default();
         work.canaries = 0;
         work.why_blocked = None;
-        work.doubt_if_fits = None;
+        work.uncertainty_if_fits = None;
     }
     let goal = work.wanted;
     let mut progress = Progress::new(&Rc::new(work));
     progress.step = step;
     progress.goal = Some(goal);
-    // A task that only waits to leave its agent does not hold a scaling up.
+    // A task that only waits to leave its agent does not block a scaling action.
     progress.accepts_old = action == ActionKind::Scale;
     progress
 }

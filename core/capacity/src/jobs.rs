@@ -1,4 +1,4 @@
-//! The agents on which the runs of jobs can be placed at all.
+//! Finds the agents that are able to run each job.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -7,22 +7,23 @@ use tepui_export::{Export, Framework};
 use tepui_jobs::Job;
 use tepui_workload::{Agent, Census, Constraint};
 
-/// Jobs of further sizes and constraints are not examined, because each visits all agents.
+/// The maximum number of combinations of size and constraints that are examined, because each
+/// requires a pass over all agents.
 pub const JOB_KINDS_MAX: usize = 1000;
 
-/// A job that stands for all jobs of its scheduler with the same size and constraints.
+/// A job that represents all jobs of its scheduler with the same size and constraints.
 #[derive(Clone, Debug)]
 pub struct JobAgents<'a> {
     /// The job.
     pub job: &'a Job,
     /// Its scheduler.
     pub framework: &'a Framework,
-    /// The agents that take tasks, and on which a run would fit if they were empty.
+    /// The agents that accept tasks, and on which a run would fit if they were empty.
     pub agents: Vec<&'a AgentId>,
 }
 
-/// Lists the jobs that are not disabled. With more than [`JOB_KINDS_MAX`] kinds, the list has only
-/// that many.
+/// Lists one enabled job of each size and set of constraints, with its agents. The list has at most
+/// [`JOB_KINDS_MAX`] entries.
 #[must_use]
 pub fn job_agents(export: &Export) -> Vec<JobAgents<'_>> {
     let mut all = Vec::new();

@@ -1,21 +1,21 @@
-//! Answers from an [`Export`] whether a change fits, and whether apps survive an outage of agents.
+//! Predicts from an [`Export`] whether a change fits, and whether apps survive an outage of agents.
 //!
-//! Tasks are placed by the schedulers' own [`Pool`](tepui_workload::Pool), on offers that are made
-//! from the export. No time is simulated: a new task serves at once, and a change's canaries
-//! are promoted. Work that the export does not show as waiting, such as the next run of a job, is
-//! not expected.
+//! Tasks are placed by the schedulers' own [`Pool`](tepui_workload::Pool), on offers that are
+//! generated from the export. Time is not simulated: a new task is ready immediately, and a
+//! change's canaries are promoted. Work that the export does not show as waiting, such as the next
+//! run of a job, is ignored.
 //!
-//! Where apps compete, the result may depend on who gets an offer first. Then the answer is
+//! Where apps compete, the result may depend on which one gets an offer first. The result is then
 //! [`Verdict::Fits`] only if that is proven for any order, or if all orders were tried.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `change`, `outage` | turn a question into the apps that need room |
+//! | `change`, `outage` | turn a question into the apps that need capacity |
 //! | `orders` | tries their orders, and reaches the verdict |
-//! | `proof` | shows that there is room in any order |
+//! | `proof` | proves that there is capacity in any order |
 //! | `work`, `progress` | the rules of one app, and its kills and launches in one order |
 //! | `jobs`, `networks` | the agents that jobs can use, and the networks that are known to exist |
-//! | `agents`, `room`, `quota` | what is free before and during one order, and what is offered |
+//! | `agents`, `available`, `quota` | what is free before and during one order, and the offers |
 #![no_std]
 
 extern crate alloc;
@@ -23,6 +23,7 @@ extern crate alloc;
 extern crate std;
 
 mod agents;
+mod available;
 mod change;
 mod jobs;
 mod networks;
@@ -31,7 +32,6 @@ mod outage;
 mod progress;
 mod proof;
 mod quota;
-mod room;
 #[cfg(any(test, feature = "sample"))]
 pub mod sample;
 mod verdict;
@@ -41,26 +41,26 @@ pub use change::Prediction;
 pub use jobs::{JOB_KINDS_MAX, JobAgents, job_agents};
 pub use networks::UsedNetworks;
 pub use outage::Outage;
-pub use verdict::{Cause, Doubt, Error, Name, Shortfall, Verdict};
+pub use verdict::{Cause, Error, Name, Shortfall, Uncertainty, Verdict};
 
 use agents::Agents;
 use alloc::collections::BTreeMap;
 use alloc::rc::Rc;
 use alloc::vec::Vec;
+use available::{Arrival, Available};
 use core::cell::OnceCell;
 use progress::Progress;
-use room::{Arrival, Room};
 use tepui_core::ids::FrameworkId;
 use tepui_core::resources::Resources;
 use tepui_export::Export;
 use tepui_services::{PathId, Services};
 use work::Work;
 
-/// The steps for all questions to one [`Capacity`], unless [`Capacity::set_steps`] is called. A
-/// step is one look at an agent, and this many take a few seconds.
+/// The computation budget for all predictions of one [`Capacity`], unless [`Capacity::set_steps`]
+/// is called. A step is one check of an agent, and this many take a few seconds.
 pub const STEPS_DEFAULT: u64 = 50_000_000;
 
-/// A cluster that can be asked many questions. None of them changes it.
+/// A model of a cluster for many predictions. Predictions do not change it.
 #[derive(Debug)]
 pub struct Capacity<'a> {
     agents: Agents<'a>,
@@ -70,17 +70,18 @@ pub struct Capacity<'a> {
     instances: Vec<Vec<(usize, usize)>>,
     /// The apps that can launch or kill tasks now.
     advancing: Vec<Progress>,
-    /// The apps that wait for room, and take it first when some becomes free.
+    /// The apps that wait for capacity, and take it first when some becomes free.
     stuck: Vec<Progress>,
     /// The apps of [`Capacity::assume`], in the order of their steps.
     earlier: Vec<Progress>,
-    /// What takes capacity once some becomes free, and is not in `stuck`.
+    /// The resources of other waiting work, which is not in `stuck` but also takes capacity once
+    /// some becomes free.
     waiting: Resources,
     jobs: OnceCell<Vec<JobAgents<'a>>>,
 }
 
 impl<'a> Capacity<'a> {
-    /// Takes time in proportion to the agents and tasks.
+    /// Builds the model, in time proportional to the number of agents and tasks.
     ///
     /// # Errors
     /// If the export is damaged.
@@ -129,9 +130,9 @@ impl<'a> Capacity<'a> {
     /// How many of `missing` instances of an app with volumes lack a large enough reservation, and
     /// cannot enlarge one now.
     fn unreserved(&self, work: &Work, missing: usize) -> usize {
-        let mut room = Room::new(&self.agents);
+        let mut available = Available::new(&self.agents);
         let idle = work.idle.iter().take(missing);
-        missing - idle.filter(|one| room.relaunch(work, one)).count()
+        missing - idle.filter(|one| available.relaunch(work, one)).count()
     }
 
     fn index_apps(&mut self) {
@@ -142,7 +143,7 @@ impl<'a> Capacity<'a> {
             let mut progress = Progress::new(work);
             progress.stops_at_canaries = work.canaries > 0 && !work.promotes_itself;
             if work.keeps_failing && work.has_volumes() {
-                // Its tasks never count, but their reservations outlast them.
+                // The app's tasks never count as instances, but their reservations outlast them.
                 let amounts =
                     proof::times(&work.amounts(), self.unreserved(work, progress.missing()));
                 agents::add(&mut self.waiting, &quota::plain(&amounts));
@@ -151,8 +152,8 @@ impl<'a> Capacity<'a> {
                 continue;
             }
             let mut trial = progress.begin();
-            let room = &mut Room::new(&self.agents);
-            let advances = trial.kill(room) || trial.launch(room, Arrival::EmptiestFirst);
+            let available = &mut Available::new(&self.agents);
+            let advances = trial.kill(available) || trial.launch(available, Arrival::EmptiestFirst);
             trial.end();
             if advances || self.agents.is_spent() {
                 self.advancing.push(progress);
@@ -162,12 +163,13 @@ impl<'a> Capacity<'a> {
         }
     }
 
-    /// Bounds the work of all following questions together. See [`STEPS_DEFAULT`].
+    /// Sets the computation budget for all following predictions together. See [`STEPS_DEFAULT`].
     pub fn set_steps(&mut self, steps: u64) {
         self.agents.steps.set(steps);
     }
 
-    /// Whether the bound is reached, so that all further questions get [`Doubt::TooLarge`].
+    /// Whether the budget is spent, so that all further predictions return
+    /// [`Uncertainty::TooLarge`].
     #[must_use]
     pub fn is_spent(&self) -> bool {
         self.agents.is_spent()
@@ -181,7 +183,8 @@ impl<'a> Capacity<'a> {
         app.map_or(0, |work| work.instances.len())
     }
 
-    /// The apps that have all their instances and no open upgrade, and that can move.
+    /// The apps that have all their instances, have no rolling update in progress, and are not tied
+    /// to agents.
     pub fn movable_apps(&self) -> impl Iterator<Item = (&FrameworkId, &Name)> {
         let apps = self.apps.iter().filter(|work| {
             let is_complete = work.wanted > 0 && work.instances.len() == work.wanted;

@@ -1,6 +1,6 @@
-//! Named networks. Only agents know which ones they have.
+//! Named networks. The export does not list them, so they are inferred from running tasks.
 
-use crate::{Doubt, Name};
+use crate::{Name, Uncertainty};
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use tepui_services::{App, PathId, Services};
@@ -19,7 +19,7 @@ fn names(app: &App) -> impl Iterator<Item = &String> {
 }
 
 impl UsedNetworks {
-    /// Adds those of a scheduler's apps.
+    /// Adds the networks in which tasks of a scheduler's apps have started.
     pub fn add(&mut self, services: &Services) {
         for view in services.apps(&PathId::root()) {
             for task in view.tasks.values().filter(|one| one.started_at.is_some()) {
@@ -32,14 +32,14 @@ impl UsedNetworks {
         }
     }
 
-    /// Set if the app needs a network that may not exist.
+    /// Returns an uncertainty if the app needs a network that may not exist.
     #[must_use]
-    pub fn doubt(&self, app: &App) -> Option<Doubt> {
+    pub fn uncertainty(&self, app: &App) -> Option<Uncertainty> {
         let network = names(app).find(|name| !self.0.contains(*name))?;
         let name = Name {
             id: app.id.as_str().into(),
             scheduler: String::new(),
         };
-        Some(Doubt::UnusedNetwork(name, network.clone()))
+        Some(Uncertainty::UnusedNetwork(name, network.clone()))
     }
 }

@@ -1,114 +1,126 @@
 //! Tries the orders in which apps may get their offers, and reaches the verdict.
 
+use crate::available::{Arrival, Available};
 use crate::progress::Progress;
-use crate::room::{Arrival, Room};
-use crate::{Capacity, Doubt, Shortfall, Verdict, proof};
+use crate::{Capacity, Shortfall, Uncertainty, Verdict, proof};
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 use tepui_core::resources::Resources;
 use tepui_core::rng::SplitMix64;
 
-/// All orders of this many apps are tried.
+/// Up to this many apps, all their orders are tried.
 const PERMUTED_MAX: usize = 5;
-/// How many random orders of more apps are tried.
+/// How many random orders are tried if there are more apps.
 const SAMPLES: u64 = 24;
-/// How many of the orders are also tried with other arrivals of offers.
+/// How many of the orders are also tried with different arrival orders of offers.
 const VARIED_MAX: usize = 6;
-/// In how many random orders offers arrive one at a time.
+/// How many random orders are tried in which offers arrive one at a time.
 const SINGLY: u64 = 8;
-/// The same, if the choice of one agent can decide whether the quota is enough.
+/// Replaces [`SINGLY`] if the choice of an agent can decide whether the quota is enough.
 const SINGLY_WITH_QUOTA: u64 = 48;
-/// With more agents, a sample of orders is not worth its cost: it cannot show that apps fit.
+/// With more agents, sampling orders is not worth its cost, since it cannot prove that apps fit.
 const SAMPLED_AGENTS_MAX: usize = 200;
 
-/// The apps that a change or an outage leaves in need of room.
+/// The apps that need capacity after a change or an outage.
 pub struct Question<'a> {
-    pub room: Room<'a>,
+    pub available: Available<'a>,
     pub subjects: Vec<Progress>,
-    /// Whether the subjects certainly get their offers in their present order.
+    /// Whether the subjects are guaranteed to get their offers in the order of the list.
     pub is_ordered: bool,
-    /// What else needs room, in tasks of unknown sizes.
+    /// Other resources that need capacity, in tasks of unknown sizes.
     pub hidden: Resources,
 }
 
-/// One way in which things can happen.
+/// One possible order of events.
 #[derive(Clone)]
 struct Order {
     subjects: Vec<usize>,
     arrival: Arrival,
-    /// Whether each app goes as far as it can before the next one begins.
+    /// Whether each app progresses as far as it can before the next one starts.
     is_sequential: bool,
-    /// Whether the open deployments of other apps go on.
+    /// Whether the running deployments of other apps continue.
     deploys_others: bool,
 }
 
-/// What all orders of a question share.
+/// The state that all orders of a question share.
 struct Trial<'q, 'a> {
     question: &'q Question<'a>,
-    /// The other apps that need room. They have waited longer, so they choose first.
+    /// The other apps that need capacity. They have waited longer, so they choose first.
     others: Vec<&'q Progress>,
 }
 
 impl Capacity<'_> {
     pub(crate) fn decide(&self, question: &Question<'_>) -> Verdict {
-        let judged = || question.subjects.iter().filter(|one| one.goal.is_some());
-        if judged().next().is_none() {
+        let with_goal = || {
+            question
+                .subjects
+                .iter()
+                .filter(|progress| progress.goal.is_some())
+        };
+        if with_goal().next().is_none() {
             return Verdict::Fits;
         }
         if self.is_spent() {
-            return Verdict::CannotTell(Doubt::TooLarge);
+            return Verdict::CannotTell(Uncertainty::TooLarge);
         }
         let trial = Trial {
             question,
             others: self.others(question),
         };
         let verdict = trial.verdict();
-        let doubt = match &verdict {
-            // A search that was cut short finds no room.
-            _ if self.agents.is_spent() => Some(Doubt::TooLarge),
-            Verdict::Fits => judged().find_map(|one| one.work.doubt_if_fits.clone()),
+        let uncertainty = match &verdict {
+            // A search that ran out of budget may have missed free capacity.
+            _ if self.agents.is_spent() => Some(Uncertainty::TooLarge),
+            Verdict::Fits => {
+                with_goal().find_map(|progress| progress.work.uncertainty_if_fits.clone())
+            }
             Verdict::DoesNotFit(shortfalls) => {
-                let has_failed = |one: &&Progress| {
+                let has_failed = |progress: &&Progress| {
                     let mut names = shortfalls.iter().map(|shortfall| &shortfall.name);
-                    names.any(|name| *name == one.work.name)
+                    names.any(|name| *name == progress.work.name)
                 };
-                let failed = judged().filter(has_failed);
-                let doubts: Option<Vec<_>> =
-                    failed.map(|one| one.work.doubt_if_not.clone()).collect();
-                doubts.and_then(|mut all| all.pop())
+                let failed = with_goal().filter(has_failed);
+                let uncertainties: Option<Vec<_>> = failed
+                    .map(|progress| progress.work.uncertainty_if_shortfall.clone())
+                    .collect();
+                uncertainties.and_then(|mut all| all.pop())
             }
             Verdict::CannotTell(_) => None,
         };
-        doubt.map_or(verdict, Verdict::CannotTell)
+        uncertainty.map_or(verdict, Verdict::CannotTell)
     }
 
     fn others<'q>(&'q self, question: &Question<'_>) -> Vec<&'q Progress> {
         let mut all = question.subjects.iter().chain(&self.advancing);
-        let frees_room = all.any(Progress::has_kills);
-        // An outage frees no room, but it frees quota.
-        let may_advance = |one: &&Progress| frees_room || self.frees_quota(question, one);
+        let frees_resources = all.any(Progress::has_kills);
+        // An outage frees no resources, but it does free quota.
+        let may_advance = |one: &&Progress| frees_resources || self.frees_quota(question, one);
         let is_subject = |other: &Progress| {
             let mut subjects = question.subjects.iter();
-            subjects.any(|one| one.work.is_same_app(&other.work))
+            subjects.any(|progress| progress.work.is_same_app(&other.work))
         };
         let others = self.stuck.iter().filter(may_advance).chain(&self.advancing);
         others.filter(|other| !is_subject(other)).collect()
     }
 
-    /// An outage frees no room, but it frees quota.
+    /// Whether the question leaves the role of `waiting` more quota than it had. An outage frees no
+    /// resources, but it does free quota.
     pub(crate) fn frees_quota(&self, question: &Question<'_>, waiting: &Progress) -> bool {
         let role = &waiting.work.role;
         let Some(before) = self.agents.usage.allowance(&self.agents, role) else {
             return false;
         };
-        (question.room.allowance(role)).is_some_and(|after| !before.contains(&after))
+        question
+            .available
+            .allowance(role)
+            .is_some_and(|after| !before.contains(&after))
     }
 }
 
 impl Trial<'_, '_> {
     fn verdict(&self) -> Verdict {
         let Question {
-            room,
+            available,
             subjects,
             hidden,
             ..
@@ -118,20 +130,22 @@ impl Trial<'_, '_> {
         if is_alone && !subjects[0].work.depends_on_first_choice && !self.mixes_quota() {
             return self.verdict_of(&[self.cheap_order()]);
         }
-        let port_doubt = || proof::endangered_port(room, &all).map(Verdict::CannotTell);
-        if proof::holds(room, &all, hidden) {
-            return port_doubt().unwrap_or(Verdict::Fits);
+        let port_uncertainty = || proof::endangered_port(available, &all).map(Verdict::CannotTell);
+        if proof::holds(available, &all, hidden) {
+            return port_uncertainty().unwrap_or(Verdict::Fits);
         }
         let is_sampled = !self.has_one_order() && subjects.len() > PERMUTED_MAX;
-        let verdict = if is_sampled && room.agents.all.len() > SAMPLED_AGENTS_MAX {
+        let verdict = if is_sampled && available.agents.all.len() > SAMPLED_AGENTS_MAX {
             self.verdict_of(&[self.cheap_order()])
         } else {
             self.verdict_of(&self.orders())
         };
         match verdict {
-            Verdict::Fits if !hidden.is_empty() => Verdict::CannotTell(Doubt::HiddenLoad),
-            Verdict::Fits if is_sampled => Verdict::CannotTell(Doubt::TooManyApps(subjects.len())),
-            Verdict::Fits => port_doubt().unwrap_or(Verdict::Fits),
+            Verdict::Fits if !hidden.is_empty() => Verdict::CannotTell(Uncertainty::HiddenLoad),
+            Verdict::Fits if is_sampled => {
+                Verdict::CannotTell(Uncertainty::TooManyApps(subjects.len()))
+            }
+            Verdict::Fits => port_uncertainty().unwrap_or(Verdict::Fits),
             other => other,
         }
     }
@@ -147,12 +161,12 @@ impl Trial<'_, '_> {
             if has_fitted && let Some(shortfalls) = failure.take() {
                 return Verdict::CannotTell(match self.changing_other() {
                     Some(other) if !order.deploys_others => {
-                        Doubt::OpenDeployment(other.work.name.clone())
+                        Uncertainty::OpenDeployment(other.work.name.clone())
                     }
-                    _ => Doubt::Order(shortfalls),
+                    _ => Uncertainty::Order(shortfalls),
                 });
             }
-            if self.question.room.agents.is_spent() {
+            if self.question.available.agents.is_spent() {
                 break;
             }
         }
@@ -161,13 +175,20 @@ impl Trial<'_, '_> {
 
     /// Whether a task can use less of a quota on some agents, because they have reserved resources.
     fn mixes_quota(&self) -> bool {
-        let Question { room, subjects, .. } = self.question;
-        let has_quota = |one: &Progress| room.allowance(&one.work.role).is_some();
-        room.agents.has_reservations && subjects.iter().any(has_quota)
+        let Question {
+            available,
+            subjects,
+            ..
+        } = self.question;
+        let has_quota = |progress: &Progress| available.allowance(&progress.work.role).is_some();
+        available.agents.has_reservations && subjects.iter().any(has_quota)
     }
 
     fn changing_other(&self) -> Option<&Progress> {
-        self.others.iter().copied().find(|one| one.work.is_changing)
+        self.others
+            .iter()
+            .copied()
+            .find(|progress| progress.work.is_changing)
     }
 
     fn has_one_order(&self) -> bool {
@@ -176,7 +197,8 @@ impl Trial<'_, '_> {
         self.question.is_ordered || neighbours.all(|pair| pair[0].step != pair[1].step)
     }
 
-    /// Large tasks come first, because small ones fit into what these leave.
+    /// Returns a single order that is cheap to try. Large tasks come first, because small ones fit
+    /// into the remaining gaps.
     fn cheap_order(&self) -> Order {
         let all = &self.question.subjects;
         let mut subjects: Vec<usize> = (0..all.len()).collect();
@@ -213,10 +235,11 @@ impl Trial<'_, '_> {
         all
     }
 
-    /// The master divides the agents among frameworks and roles, quotas cut offers, and apps
-    /// that compete find their tasks lost or ended at different times.
+    /// Returns the arrival orders of offers to try. Offers can arrive one at a time if the master
+    /// divides agents among frameworks and roles, if quotas trim offers, or if competing apps lose
+    /// their tasks at different times.
     fn arrivals(&self) -> Vec<Arrival> {
-        let export = self.question.room.agents.export;
+        let export = self.question.available.agents.export;
         let clients = export.frameworks.iter().map(|one| one.info.roles.len());
         let mut arrivals = Vec::from([Arrival::Together, Arrival::Reversed]);
         if clients.sum::<usize>() > 1
@@ -264,13 +287,14 @@ impl Trial<'_, '_> {
         orders
     }
 
-    /// The error has the apps that wait, if it `explains`.
+    /// Simulates one order. Fails if an app does not reach its goal; the error lists those apps
+    /// only if `explains` is set.
     fn run(&self, order: &Order, explains: bool) -> Result<(), Vec<Shortfall>> {
-        let room = &mut self.question.room.clone();
+        let available = &mut self.question.available.clone();
         let mut others: Vec<Progress> = self
             .others
             .iter()
-            .filter(|one| order.deploys_others || !one.work.is_changing)
+            .filter(|progress| order.deploys_others || !progress.work.is_changing)
             .map(|one| one.begin())
             .collect();
         let mut subjects: Vec<Progress> = order
@@ -278,8 +302,9 @@ impl Trial<'_, '_> {
             .iter()
             .map(|index| self.question.subjects[*index].begin())
             .collect();
-        subjects.sort_by_key(|one| one.step);
-        // Which room is freed first matters to the others, and depends on the health of tasks.
+        subjects.sort_by_key(|progress| progress.step);
+        // The order of kills depends on the health of tasks, and decides which capacity the other
+        // apps get first. So try both directions.
         if matches!(order.arrival, Arrival::Singly(seed) if seed % 2 == 1) && !others.is_empty() {
             subjects.iter_mut().for_each(Progress::reverse_kills);
         }
@@ -287,13 +312,13 @@ impl Trial<'_, '_> {
         for step in subjects.chunk_by_mut(|one, next| one.step == next.step) {
             if order.is_sequential {
                 for one in step.chunks_mut(1) {
-                    advance(room, &mut others, one, order.arrival);
+                    advance(available, &mut others, one, order.arrival);
                 }
             }
-            advance(room, &mut others, step, order.arrival);
+            advance(available, &mut others, step, order.arrival);
             if step.iter().any(Progress::has_failed) {
                 let failed = step.iter().filter(|one| explains && one.has_failed());
-                let mut shortfalls: Vec<_> = failed.map(|one| one.shortfall(room)).collect();
+                let mut shortfalls: Vec<_> = failed.map(|one| one.shortfall(available)).collect();
                 shortfalls.sort_by(|left, right| left.name.cmp(&right.name));
                 result = Err(shortfalls);
                 break;
@@ -304,17 +329,23 @@ impl Trial<'_, '_> {
     }
 }
 
-/// Kills and launches until nothing changes. This ends, because no new task is ever killed.
-fn advance(room: &mut Room<'_>, others: &mut [Progress], own: &mut [Progress], arrival: Arrival) {
+/// Kills and launches until nothing changes. This terminates, because no new task is ever killed.
+fn advance(
+    available: &mut Available<'_>,
+    others: &mut [Progress],
+    own: &mut [Progress],
+    arrival: Arrival,
+) {
     let mut has_advanced = true;
-    while has_advanced && !room.agents.is_spent() && !own.iter().all(Progress::is_settled) {
+    while has_advanced && !available.agents.is_spent() && !own.iter().all(Progress::is_settled) {
         has_advanced = false;
-        // A kill takes longer than a launch, so the first launches do not find its room.
+        // Launch first: a kill takes longer than a launch, so the first launches cannot use what it
+        // frees.
         for progress in others.iter_mut().chain(&mut *own) {
-            has_advanced |= progress.launch(room, arrival);
+            has_advanced |= progress.launch(available, arrival);
         }
         for progress in others.iter_mut().chain(&mut *own) {
-            has_advanced |= progress.kill(room);
+            has_advanced |= progress.kill(available);
         }
     }
 }

@@ -1,11 +1,11 @@
-//! Whether apps get their instances back when some agents are lost or drained.
+//! Predicts whether apps get their instances back when some agents are lost or drained.
 
 use crate::agents::add;
+use crate::available::Available;
 use crate::orders::Question;
 use crate::progress::{Progress, waits_for};
-use crate::room::Room;
 use crate::work::{Work, needs_of};
-use crate::{Capacity, Cause, Doubt, Shortfall, Verdict, job_agents};
+use crate::{Capacity, Cause, Shortfall, Uncertainty, Verdict, job_agents};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::rc::Rc;
@@ -19,21 +19,22 @@ use tepui_export::{Framework, Gap};
 use tepui_services::Task;
 use tepui_workload::Needs;
 
-/// An instance that is replaced later counts as lost. A rehearsal has the same default.
+/// An instance whose replacement takes longer than this counts as lost. A rehearsal has the same
+/// default.
 const REPLACED_WITHIN: Duration = Duration::from_secs(15 * 60);
 
 /// How agents go out of use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outage {
-    /// They become unreachable, and do not return.
+    /// The agents become unreachable, and do not return.
     Loss,
-    /// Their tasks are killed, and then replaced.
+    /// The agents' tasks are killed, and then replaced.
     Drain,
     /// The tasks of apps are replaced, and then killed, as by `tepui drain --start-first`.
     StartFirst,
 }
 
-/// Whose tasks must get a place again.
+/// Which tasks must be placed again.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Scope {
     MovableApps,
@@ -42,11 +43,12 @@ enum Scope {
 }
 
 impl Capacity<'_> {
-    /// Whether each app gets as many instances as it had, and each job keeps an agent. Apps on
-    /// every agent are not asked for, and neither are the tasks of other frameworks, which only
-    /// compete for room. Unknown agents are ignored.
+    /// Predicts whether each app gets back as many instances as it had, and each job keeps an
+    /// agent. Every-agent apps are not checked. Neither are the tasks of other frameworks, which
+    /// only compete for capacity. Unknown agents are ignored.
     ///
-    /// While there is room, the time depends on the tasks of these agents and not on the cluster.
+    /// If there is enough capacity, the running time depends on the tasks of these agents and not
+    /// on the size of the cluster.
     #[must_use]
     pub fn outage(&self, agents: &[AgentId], outage: Outage) -> Verdict {
         self.outage_of(agents, outage, Scope::Apps)
@@ -58,8 +60,8 @@ impl Capacity<'_> {
         self.outage_of(agents, outage, Scope::MovableApps)
     }
 
-    /// Like [`Self::outage`], and the tasks of other frameworks must have room too. Only their
-    /// sizes and roles are known. Their [name](crate::Name) has an empty id.
+    /// Like [`Self::outage`], but the tasks of other frameworks must fit too. Only their sizes and
+    /// roles are known. Their [name](crate::Name) has an empty id.
     #[must_use]
     pub fn outage_of_all_tasks(&self, agents: &[AgentId], outage: Outage) -> Verdict {
         self.outage_of(agents, outage, Scope::AllTasks)
@@ -72,16 +74,16 @@ impl Capacity<'_> {
             .collect();
         self.agents.spend(1 + agents.len() as u64);
         let mut question = Question {
-            room: Room::new(&self.agents),
+            available: Available::new(&self.agents),
             subjects: Vec::new(),
             is_ordered: false,
             hidden: Resources::EMPTY,
         };
         let mut by_app: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
         for agent in &agents {
-            question.room.close(*agent);
+            question.available.close(*agent);
             if outage != Outage::StartFirst {
-                question.room.vacate(*agent, outage == Outage::Loss);
+                question.available.vacate(*agent, outage == Outage::Loss);
                 let load = &self.agents.all[*agent].exported.load;
                 add(&mut question.hidden, &load.flatten());
             }
@@ -96,7 +98,7 @@ impl Capacity<'_> {
                 continue;
             }
             if work.never_passes_checks && outage != Outage::StartFirst {
-                // Nothing is lost that serves, but its replacements compete for room.
+                // No ready instance is lost, but the replacements still compete for capacity.
                 let mut rival = replaced(work, lost, outage);
                 rival.goal = None;
                 question.subjects.push(rival);
@@ -109,10 +111,12 @@ impl Capacity<'_> {
         }
         if outage != Outage::StartFirst {
             for mut progress in self.foreign(&agents) {
-                progress.goal = (scope == Scope::AllTasks).then_some(progress.work.wanted);
+                if scope == Scope::AllTasks {
+                    progress.goal = Some(progress.work.wanted);
+                }
                 question.subjects.push(progress);
             }
-            // What waits has no use for the capacity that is free now, but it can use the quota.
+            // Waiting work does not fit into what is free now, but it can use the freed quota.
             let mut subjects = question.subjects.iter();
             if subjects.any(|one| self.frees_quota(&question, one)) {
                 add(&mut question.hidden, &self.waiting);
@@ -131,12 +135,13 @@ impl Capacity<'_> {
             && let Some(work) = self.app_that_loses_a_canary(&by_app)
         {
             // Only instances were counted. The promotion also needs capacity for that canary.
-            verdict = Verdict::CannotTell(Doubt::OpenDeployment(work.name.clone()));
+            verdict = Verdict::CannotTell(Uncertainty::OpenDeployment(work.name.clone()));
         }
         self.with_stranded(verdict, stranded)
     }
 
-    /// `lost` has the indices of apps, and of their instances.
+    /// Returns a held app that loses a canary. `lost` maps the index of each app to the indices of
+    /// its lost instances.
     fn app_that_loses_a_canary(&self, lost: &BTreeMap<usize, Vec<usize>>) -> Option<&Work> {
         lost.iter().find_map(|(app, instances)| {
             let work = &*self.apps[*app];
@@ -148,7 +153,8 @@ impl Capacity<'_> {
         })
     }
 
-    /// `lost` are the app's instances on the `count` agents of the outage.
+    /// Returns why the scheduler would not replace an app's lost instances in time, if so. `lost`
+    /// contains the app's instances on the `count` agents of the outage.
     fn why_not_replaced(
         &self,
         work: &Work,
@@ -174,7 +180,7 @@ impl Capacity<'_> {
             (settings.agent_timeout(), "--agent_ping_timeout"),
         ]);
         if let Some(timeout) = settings.mass_failure_timeout
-            && 2 * (count + self.agents.silent) > self.agents.admitted
+            && 2 * (count + self.agents.unresponsive) > self.agents.admitted
         {
             delays.push((timeout, "--mass_failure_timeout"));
         }
@@ -183,11 +189,17 @@ impl Capacity<'_> {
             let delay = limit.interval().saturating_mul(others);
             delays.push((delay, "--agent_removal_rate_limit"));
         }
-        let total = (delays.iter()).fold(Duration::ZERO, |sum, one| sum.saturating_add(one.0));
+        let total = delays
+            .iter()
+            .fold(Duration::ZERO, |sum, one| sum.saturating_add(one.0));
         let (_, setting) = delays.into_iter().max()?;
         let minutes = total.as_secs().div_ceil(60);
-        (total > REPLACED_WITHIN)
-            .then(|| format!("It waits up to {minutes} minutes for {host}, because of {setting}."))
+        if total <= REPLACED_WITHIN {
+            return None;
+        }
+        Some(format!(
+            "It waits up to {minutes} minutes for {host}, because of {setting}."
+        ))
     }
 
     fn jobs_without_agents(&self, lost: &BTreeSet<usize>) -> Vec<Shortfall> {
@@ -208,10 +220,11 @@ impl Capacity<'_> {
         match verdict {
             Verdict::DoesNotFit(more) => stranded.extend(more),
             Verdict::Fits if stranded.is_empty() => {
-                // Such an export may not even have the apps of these agents.
+                // An export that was generated from a description may lack the apps of these
+                // agents.
                 let is_described = self.agents.export.gaps.contains(&Gap::Described);
                 if is_described {
-                    return Verdict::CannotTell(Doubt::Gap(Gap::Described));
+                    return Verdict::CannotTell(Uncertainty::Gap(Gap::Described));
                 }
                 return Verdict::Fits;
             }
@@ -235,7 +248,8 @@ impl Capacity<'_> {
         all
     }
 
-    /// The tasks of other frameworks, which are assumed to start again wherever they have room.
+    /// Returns the tasks of other frameworks on these agents, which are assumed to restart wherever
+    /// they fit.
     fn foreign(&self, agents: &BTreeSet<usize>) -> Vec<Progress> {
         let mut groups = BTreeMap::new();
         for (framework, task) in agents.iter().flat_map(|one| &self.agents.all[*one].foreign) {
@@ -278,7 +292,7 @@ fn replaced(work: &Rc<Work>, lost: &[usize], outage: Outage) -> Progress {
     progress
 }
 
-/// The shortfall of a job, or of another framework's task, whose `id` is empty.
+/// Builds the shortfall of a job, or of another framework's task if `id` is empty.
 fn one_task(framework: &Framework, id: &str, cause: Cause, why: String) -> Shortfall {
     let work = Work::new(framework, id, Role::any(), Needs::default(), 1);
     Shortfall {

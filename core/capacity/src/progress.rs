@@ -1,7 +1,7 @@
-//! The kills and launches of one app in one order of placements. They follow the scheduler's rules
-//! for the case that each task starts and ends at once.
+//! The kills and launches of one app in one order of placements. They follow the scheduler's rules,
+//! assuming that each task starts and stops instantly.
 
-use crate::room::{Arrival, Room};
+use crate::available::{Arrival, Available};
 use crate::work::{Instance, Work};
 use crate::{Cause, Shortfall};
 use alloc::collections::{BTreeSet, VecDeque};
@@ -13,41 +13,44 @@ use alloc::vec::Vec;
 use tepui_services::placement::Reservation;
 use tepui_workload::{Agent, Needs};
 
-/// An app with `hostname:UNIQUE` counts as a daemon on this share of this many hosts or more.
+/// An app with `hostname:UNIQUE` counts as a daemon if it runs on this share of its hosts, and has
+/// at least [`DAEMON_HOSTS_MIN`] hosts.
 const DAEMON_PERCENT: usize = 90;
 const DAEMON_HOSTS_MIN: usize = 6;
 
 #[derive(Clone, Debug)]
 pub struct Progress {
     pub work: Rc<Work>,
-    /// The step of its deployment. A step begins when all earlier ones are complete.
+    /// The app's step in its deployment. A step starts when all earlier ones are complete.
     pub step: usize,
-    /// How many instances it must reach. `None` if it only competes with others.
+    /// How many instances the app must reach. `None` if it only competes with other apps.
     pub goal: Option<usize>,
     /// Whether old instances count towards the goal. Otherwise all must be replaced.
     pub accepts_old: bool,
-    /// Whether its canaries are not promoted. The goal is reached once they have started.
+    /// Whether the app's canaries are not promoted, so that the goal is reached once they have
+    /// started.
     pub stops_at_canaries: bool,
-    /// The instances that stay, and the new ones.
+    /// The number of instances that stay, including new ones.
     pub kept: usize,
     min_healthy: usize,
-    /// The instances to replace, and those beyond the wanted number, in the order of their kills.
+    /// The instances to replace, in kill order. `surplus` contains those beyond the wanted number.
     old: VecDeque<usize>,
     surplus: Vec<usize>,
     idle: VecDeque<Reservation>,
     additions: Vec<(Reservation, Needs)>,
     /// The instances that have ended, which the census does not count until [`Self::end`].
     ended: Vec<usize>,
-    /// The agents of the new instances, which the census counts until then.
+    /// The agents of the new instances, which the census counts until [`Self::end`].
     launched: Vec<Arc<Agent>>,
 }
 
 impl Progress {
-    /// Takes no time for the instances that stay.
+    /// Starts from the app's current state. The running time does not depend on the instances that
+    /// stay.
     pub fn new(work: &Rc<Work>) -> Progress {
         let kept = work.instances.len() - work.old.len();
         let staying = (0..work.instances.len()).filter(|index| !work.instances[*index].is_old);
-        // Until an upgrade is approved, its new tasks run beside the old ones.
+        // Until a rolling update is approved, its new tasks run beside the old ones.
         let most = if work.is_held { kept } else { work.wanted };
         let surplus: Vec<usize> = staying.take(kept.saturating_sub(most)).collect();
         Progress {
@@ -79,19 +82,20 @@ impl Progress {
         self.missing() == 0 && !self.has_kills()
     }
 
-    /// Ends an instance whose resources are not offered again. Call this before [`Self::begin`].
+    /// Removes an instance whose resources are not offered again. Call this before [`Self::begin`].
     pub fn lose(&mut self, index: usize) {
         let count = self.old.len() + self.surplus.len();
         self.old.retain(|other| *other != index);
         self.surplus.retain(|other| *other != index);
-        // An instance that was surplus stays in place of the lost one.
+        // If there is a surplus instance, it stays in place of the lost one.
         if count == self.old.len() + self.surplus.len() && self.surplus.pop().is_none() {
             self.kept -= 1;
         }
         self.ended.push(index);
     }
 
-    /// Replaces an instance, and starts its successor first if the strategy has room for that.
+    /// Marks an instance to be replaced. The replacement starts first if the upgrade strategy
+    /// allows an extra task.
     pub fn move_away(&mut self, index: usize) {
         if !self.old.contains(&index) && !self.surplus.contains(&index) {
             self.kept -= 1;
@@ -106,7 +110,8 @@ impl Progress {
         self.old.make_contiguous().reverse();
     }
 
-    /// A copy for one order. Call [`Self::end`] on it before the next one begins.
+    /// Returns a copy for simulating one order. Call [`Self::end`] on it before starting the next
+    /// one.
     pub fn begin(&self) -> Progress {
         for index in &self.ended {
             self.uncount(&self.work.instances[*index]);
@@ -114,7 +119,7 @@ impl Progress {
         self.clone()
     }
 
-    /// Leaves the census as it was before [`Self::begin`].
+    /// Restores the census to its state before [`Self::begin`].
     pub fn end(self) {
         let mut census = self.work.census.borrow_mut();
         for agent in &self.launched {
@@ -130,17 +135,20 @@ impl Progress {
     fn uncount(&self, instance: &Instance) {
         if instance.is_counted {
             let task = &instance.task;
-            (self.work.census.borrow_mut()).remove_as(&task.agent, task.is_misplaced);
+            self.work
+                .census
+                .borrow_mut()
+                .remove_as(&task.agent, task.is_misplaced);
         }
     }
 
-    /// Whether old instances stay until the canaries serve.
+    /// Whether old instances stay until the canaries are ready.
     fn awaits_canaries(&self) -> bool {
         self.stops_at_canaries || self.kept < self.work.canaries
     }
 
-    /// Kills what may be killed now. Returns whether there was any.
-    pub fn kill(&mut self, room: &mut Room<'_>) -> bool {
+    /// Kills the instances that may be killed now. Returns whether there were any.
+    pub fn kill(&mut self, available: &mut Available<'_>) -> bool {
         let work = Rc::clone(&self.work);
         let mut victims = core::mem::take(&mut self.surplus);
         if work.why_blocked.is_none() && self.additions.is_empty() {
@@ -155,14 +163,17 @@ impl Progress {
             let instance = &work.instances[*index];
             self.uncount(instance);
             self.ended.push(*index);
-            if let Some(used) = room.agents.used_by(&work.framework_id, &instance.task.id) {
-                room.release(instance.agent, used);
+            if let Some(used) = available
+                .agents
+                .used_by(&work.framework_id, &instance.task.id)
+            {
+                available.release(instance.agent, used);
             }
             if let Some(reservation) = Reservation::of(&instance.task) {
                 self.idle.push_front(reservation);
             }
         }
-        room.agents.spend(victims.len() as u64);
+        available.agents.spend(victims.len() as u64);
         !victims.is_empty()
     }
 
@@ -180,11 +191,12 @@ impl Progress {
             self.work.wanted
         };
         let goal = self.work.paused_at.map_or(goal, |most| most.min(goal));
-        (goal.saturating_sub(self.kept)).min(limit.saturating_sub(existing))
+        goal.saturating_sub(self.kept)
+            .min(limit.saturating_sub(existing))
     }
 
-    /// Reserves and launches what fits now. Returns whether there was any.
-    pub fn launch(&mut self, room: &mut Room<'_>, arrival: Arrival) -> bool {
+    /// Reserves and launches what fits now. Returns whether anything did.
+    pub fn launch(&mut self, available: &mut Available<'_>, arrival: Arrival) -> bool {
         let work = Rc::clone(&self.work);
         if work.why_blocked.is_some() {
             return false;
@@ -192,7 +204,7 @@ impl Progress {
         let before = (self.kept, self.additions.len());
         self.additions.retain(|(reservation, more)| {
             let role = work.needs.role.clone();
-            !room.resize(
+            !available.resize(
                 &work,
                 reservation,
                 &Needs {
@@ -205,13 +217,13 @@ impl Progress {
         // An instance waits for its idle volume, and gets no new one instead.
         let pinned = count.min(self.idle.len());
         for index in (0..pinned).rev() {
-            if room.relaunch(&work, &self.idle[index]) {
+            if available.relaunch(&work, &self.idle[index]) {
                 self.idle.remove(index);
                 self.kept += 1;
             }
         }
         if count > pinned {
-            let agents = room.place(&work, count - pinned, arrival);
+            let agents = available.place(&work, count - pinned, arrival);
             self.kept += agents.len();
             self.launched.extend(agents);
         }
@@ -231,10 +243,11 @@ impl Progress {
             return self.goal.is_some() && self.kept < self.work.canaries;
         }
         let owes_kills = !self.accepts_old && !self.old.is_empty();
-        (self.goal).is_some_and(|goal| self.reached() < goal || owes_kills)
+        self.goal
+            .is_some_and(|goal| self.reached() < goal || owes_kills)
     }
 
-    pub fn shortfall(&self, room: &Room<'_>) -> Shortfall {
+    pub fn shortfall(&self, available: &Available<'_>) -> Shortfall {
         let wanted = self.goal.unwrap_or_default();
         Shortfall {
             name: self.work.name.clone(),
@@ -242,8 +255,8 @@ impl Progress {
             wanted,
             missing: wanted.saturating_sub(self.reached()),
             old: self.old.len(),
-            cause: self.cause(room),
-            why: self.why(room),
+            cause: self.cause(available),
+            why: self.why(available),
         }
     }
 
@@ -251,28 +264,29 @@ impl Progress {
         self.work.paused_at.is_some_and(|most| self.kept >= most)
     }
 
-    fn cause(&self, room: &Room<'_>) -> Cause {
+    fn cause(&self, available: &Available<'_>) -> Cause {
         if self.work.why_blocked.is_some() || self.is_stopped_by_pause() {
             Cause::Blocked
-        } else if !self.idle.is_empty() || !self.additions.is_empty() || self.is_pinned(room) {
+        } else if !self.idle.is_empty() || !self.additions.is_empty() || self.is_pinned(available) {
             Cause::Host
         } else {
             Cause::Room
         }
     }
 
-    /// Whether only one host may run it, or it is a daemon in all but its label.
-    fn is_pinned(&self, room: &Room<'_>) -> bool {
-        room.agents.spend(room.agents.all.len() as u64);
+    /// Whether only one host may run the app, or it behaves like an every-agent app without having
+    /// the label.
+    fn is_pinned(&self, available: &Available<'_>) -> bool {
+        available.agents.spend(available.agents.all.len() as u64);
         let census = self.work.census.borrow();
-        let agents = room.agents.all.iter().map(|host| &host.agent);
+        let agents = available.agents.all.iter().map(|host| &host.agent);
         let matching = agents.filter(|agent| census.matches(agent));
         let hosts = BTreeSet::from_iter(matching.map(|agent| &agent.hostname)).len();
         let is_everywhere = self.work.instances.len() * 100 >= hosts * DAEMON_PERCENT;
         hosts <= 1 || (self.work.is_one_per_host && hosts >= DAEMON_HOSTS_MIN && is_everywhere)
     }
 
-    fn why(&self, room: &Room<'_>) -> String {
+    fn why(&self, available: &Available<'_>) -> String {
         if let Some(why) = &self.work.why_blocked {
             return why.clone();
         }
@@ -285,18 +299,18 @@ impl Progress {
         }
         if let Some((reservation, _)) = self.additions.first() {
             let host = &reservation.agent.hostname;
-            return format!("It waits for more room on {host}, which has its volume.");
+            return format!("It waits for more capacity on {host}, which has its volume.");
         }
         let Some(Reservation { agent, key }) = self.idle.front() else {
-            return room.explain(&self.work);
+            return available.explain(&self.work);
         };
         let host = &agent.hostname;
-        if room.agents.missing_volumes.contains(key) {
+        if available.agents.missing_volumes.contains(key) {
             format!("The data of its persistent volume on {host} is missing: see `tepui volumes`.")
         } else if !self.work.census.borrow().matches(agent) {
             format!("Its persistent volume is on {host}, which its constraints rule out.")
-        } else if room.is_offered(agent) {
-            format!("It waits for room on {host}, which has its persistent volume.")
+        } else if available.is_offered(agent) {
+            format!("It waits for capacity on {host}, which has its persistent volume.")
         } else {
             waits_for(host)
         }

@@ -1,12 +1,12 @@
-//! Shows that an app finds room wherever the others go, without trying their orders.
+//! Proves that an app fits wherever the other apps are placed, without trying their orders.
 //!
-//! If the others need a total of `t` of a resource, fewer than `k` agents can lose more than
-//! `t / k` of it. So an app is safe if enough agents have room for it and for `t / k` more. It is
+//! If the others need a total of `t` of a resource, fewer than `k` agents can lose more than `t /
+//! k` of it. So an app is safe if enough agents have capacity for it and for `t / k` more. It is
 //! also safe if it has a spare agent for each task of the others.
 
-use crate::Doubt;
+use crate::Uncertainty;
+use crate::available::{Arrival, Available};
 use crate::progress::Progress;
-use crate::room::{Arrival, Room};
 use crate::work::Work;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -16,21 +16,22 @@ use tepui_workload::{Demand, Needs};
 
 /// The values of `k` that are tried.
 const DIVISORS: [usize; 6] = [1, 2, 4, 8, 16, 64];
-/// How many unsuitable agents an attempt passes before the next `k` is tried.
+/// How many unsuitable agents an attempt skips before the next `k` is tried.
 const MISSES_MAX: usize = 200;
-/// A smaller chance that a random port takes a fixed one is ignored.
+/// The chance that a random port collides with a fixed one is ignored if it is below one in this
+/// many.
 const NEGLIGIBLE_ONE_IN: usize = 1_000;
 
-/// What competes with one app.
+/// The total demand that competes with one app.
 #[derive(Default)]
 struct Rivals {
     amounts: Quantities,
-    /// The part of `amounts` that uses up the app's quota, or what guarantees leave.
+    /// The part of `amounts` that uses up the app's quota, or the resources that guarantees leave.
     within_quota: Quantities,
     ports: usize,
-    /// `usize::MAX` if hidden load is among them.
+    /// The number of competing tasks; `usize::MAX` if there is hidden load.
     tasks: usize,
-    /// Their tasks that need one of the app's fixed ports.
+    /// The number of competing tasks that need one of the app's fixed ports.
     on_same_port: usize,
 }
 
@@ -42,23 +43,27 @@ struct Attempt {
     misses_max: usize,
 }
 
-/// Whether all with a goal reach it in any order. `hidden` also needs room, in tasks of any size.
-pub fn holds(room: &Room<'_>, all: &[&Progress], hidden: &Resources) -> bool {
-    let mut judged = all.iter().enumerate().filter(|(_, one)| one.goal.is_some());
-    judged.all(|(index, progress)| {
-        room.agents.spend(all.len() as u64);
+/// Whether every app with a goal reaches it in any order. `hidden` also needs capacity, in tasks of
+/// any size.
+pub fn holds(available: &Available<'_>, all: &[&Progress], hidden: &Resources) -> bool {
+    let mut with_goal = all
+        .iter()
+        .enumerate()
+        .filter(|(_, progress)| progress.goal.is_some());
+    with_goal.all(|(index, progress)| {
+        available.agents.spend(all.len() as u64);
         let others = all[..index].iter().chain(&all[index + 1..]);
-        let rivals = Rivals::of(room, &progress.work, others.copied(), hidden);
+        let rivals = Rivals::of(available, &progress.work, others.copied(), hidden);
         let trial = progress.begin();
-        let is_safe = is_safe(room, &trial, &rivals);
+        let is_safe = is_safe(available, &trial, &rivals);
         trial.end();
         is_safe
     })
 }
 
-/// A doubt, if the random ports of other new tasks can take a fixed port on all agents that an app
-/// could spare.
-pub fn endangered_port(room: &Room<'_>, all: &[&Progress]) -> Option<Doubt> {
+/// Returns an uncertainty if the random ports of other new tasks could take an app's fixed port on
+/// all of its spare agents.
+pub fn endangered_port(available: &Available<'_>, all: &[&Progress]) -> Option<Uncertainty> {
     for (index, progress) in all.iter().enumerate() {
         let work = &*progress.work;
         let count = progress.missing();
@@ -80,19 +85,19 @@ pub fn endangered_port(room: &Room<'_>, all: &[&Progress]) -> Option<Doubt> {
             continue;
         }
         let trial = progress.begin();
-        let has_spare_agents = attempt.succeeds(room, work, count, 0);
+        let has_spare_agents = attempt.succeeds(available, work, count, 0);
         trial.end();
-        if !has_spare_agents && attempt.spoiled * NEGLIGIBLE_ONE_IN >= fewest_ports(room) {
-            return Some(Doubt::RandomPort(work.name.clone(), *port));
+        if !has_spare_agents && attempt.spoiled * NEGLIGIBLE_ONE_IN >= fewest_ports(available) {
+            return Some(Uncertainty::RandomPort(work.name.clone(), *port));
         }
     }
     None
 }
 
 /// The size of the smallest port range among the agents that have one.
-fn fewest_ports(room: &Room<'_>) -> usize {
-    room.agents.spend(room.agents.all.len() as u64);
-    let hosts = room.agents.all.iter();
+fn fewest_ports(available: &Available<'_>) -> usize {
+    available.agents.spend(available.agents.all.len() as u64);
+    let hosts = available.agents.all.iter();
     let counts = hosts.map(|host| Capacity::of(&host.total).ports as usize);
     counts.filter(|count| *count > 0).min().unwrap_or(0)
 }
@@ -107,7 +112,7 @@ pub fn times(amounts: &Quantities, count: usize) -> Quantities {
 }
 
 fn add(sum: &mut Quantities, more: &Quantities) {
-    // A sum that overflows is more than any cluster has already.
+    // Ignore an overflow: the sum already exceeds any cluster.
     if let Some(both) = sum.checked_add(more) {
         *sum = both;
     }
@@ -115,12 +120,12 @@ fn add(sum: &mut Quantities, more: &Quantities) {
 
 impl Rivals {
     fn of<'p>(
-        room: &Room<'_>,
+        available: &Available<'_>,
         own: &Work,
         others: impl Iterator<Item = &'p Progress>,
         hidden: &Resources,
     ) -> Rivals {
-        let mut quotas = room.agents.export.operator.quotas.values();
+        let mut quotas = available.agents.export.operator.quotas.values();
         let has_guarantees = quotas.any(|quota| !quota.guarantees.is_zero());
         let mut rivals = Rivals::default();
         if !hidden.is_empty() {
@@ -174,7 +179,7 @@ impl Rivals {
     }
 }
 
-fn is_safe(room: &Room<'_>, progress: &Progress, rivals: &Rivals) -> bool {
+fn is_safe(available: &Available<'_>, progress: &Progress, rivals: &Rivals) -> bool {
     let work = &*progress.work;
     let count = progress.missing();
     if work.why_blocked.is_some() || work.has_volumes() || work.depends_on_first_choice {
@@ -185,7 +190,10 @@ fn is_safe(room: &Room<'_>, progress: &Progress, rivals: &Rivals) -> bool {
     }
     let mut total = times(&work.amounts(), count);
     add(&mut total, &rivals.within_quota);
-    if (room.allowance(&work.role)).is_some_and(|left| !left.contains(&total)) {
+    if available
+        .allowance(&work.role)
+        .is_some_and(|left| !left.contains(&total))
+    {
         return false;
     }
     let attempts = DIVISORS
@@ -197,36 +205,48 @@ fn is_safe(room: &Room<'_>, progress: &Progress, rivals: &Rivals) -> bool {
         spoiled: rivals.tasks,
         misses_max: usize::MAX,
     };
-    (attempts.chain([spare_agents]))
-        .filter(|attempt| attempt.spoiled < room.agents.by_room.len())
-        .any(|attempt| attempt.succeeds(room, work, count, rivals.ports))
+    attempts
+        .chain([spare_agents])
+        .filter(|attempt| attempt.spoiled < available.agents.by_free_cpus.len())
+        .any(|attempt| attempt.succeeds(available, work, count, rivals.ports))
 }
 
 impl Attempt {
-    /// Whether `count` tasks have places that remain after any `spoiled` agents are taken away.
-    fn succeeds(&self, room: &Room<'_>, work: &Work, count: usize, rival_ports: usize) -> bool {
+    /// Whether `count` tasks still fit after any `spoiled` agents are taken away.
+    fn succeeds(
+        &self,
+        available: &Available<'_>,
+        work: &Work,
+        count: usize,
+        rival_ports: usize,
+    ) -> bool {
         let wanted = count + self.spoiled;
         let mut found = 0;
         let mut misses = 0;
         let mut counted = Vec::new();
-        for agent in room.candidates(&self.needs, Arrival::EmptiestFirst) {
-            if found >= wanted || misses >= self.misses_max || room.agents.is_spent() {
+        for agent in available.candidates(&self.needs, Arrival::EmptiestFirst) {
+            if found >= wanted || misses >= self.misses_max || available.agents.is_spent() {
                 break;
             }
             let here = if self.spoiled == 0 { wanted - found } else { 1 };
             let mut placed = Vec::new();
-            if room.may_suit(agent, work, &self.needs)
-                && has_ports(room.free(agent), work.needs.ports.len() * here, rival_ports)
-                && let Some(offer) = room.offer(agent, work, None)
+            if available.may_suit(agent, work, &self.needs)
+                && has_ports(
+                    available.free(agent),
+                    work.needs.ports.len() * here,
+                    rival_ports,
+                )
+                && let Some(offer) = available.offer(agent, work, None)
             {
-                placed = room.choose(Vec::from([offer]), work, &Demand::new(&self.needs, here));
+                placed =
+                    available.choose(Vec::from([offer]), work, &Demand::new(&self.needs, here));
             }
             if placed.is_empty() {
                 misses += 1;
             }
             found += placed.len();
-            // The places of a single task are alternatives, which constraints need not allow
-            // together.
+            // The places for a single task are alternatives, so they must not count against each
+            // other in the constraints.
             if count > 1 {
                 for placement in placed {
                     work.census.borrow_mut().add(&placement.agent);

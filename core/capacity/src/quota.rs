@@ -1,5 +1,5 @@
-//! How much the quotas leave for a role. They depend only on sums over the cluster, so the master's
-//! allocator is asked about one agent that has all free resources.
+//! Computes how much the quotas leave for a role. Quotas depend only on sums over the cluster, so
+//! the master's allocator is run on a single agent that has all free resources.
 
 use crate::agents::{Agents, Host, is_exclusive};
 use alloc::collections::BTreeMap;
@@ -15,7 +15,7 @@ use tepui_core::resources::{
 use tepui_core::time::Time;
 use tepui_export::{AgentState, Export};
 
-/// The steps that each quota adds to a question to the allocator.
+/// The computation steps that each quota adds to a run of the allocator.
 const QUOTA_STEPS: u64 = 50;
 
 /// The sums that quotas are compared with. They stay empty in a cluster without quotas.
@@ -27,7 +27,7 @@ pub struct Usage {
     consumed: BTreeMap<Role, Quantities>,
 }
 
-/// Quotas cut only unreserved scalars out of offers.
+/// Whether quotas limit this resource in offers. They only limit unreserved scalars.
 fn is_bounded(item: &Resource) -> bool {
     item.value.scalar().is_some() && item.kind.reservations.is_empty() && is_exclusive(item)
 }
@@ -93,7 +93,7 @@ impl Usage {
         }
     }
 
-    /// Call this when what is free on an open agent changes.
+    /// Call this when the free resources of an agent that sends offers change.
     pub fn change_free(&mut self, before: &Quantities, after: &Quantities) {
         self.free.add(after);
         self.free = self.free.saturating_sub(before);
@@ -120,11 +120,12 @@ impl Usage {
             return None;
         }
         agents.spend(QUOTA_STEPS * relevant.len() as u64);
-        // A master's allocator would have rejected such quotas or sums too.
+        // If the allocator rejects the quotas or sums, the real master's would too, so nothing is
+        // available.
         Some(self.allocate(agents, role, &relevant).unwrap_or_default())
     }
 
-    /// Whether the cluster has `needed` free, but an allowance does not.
+    /// Whether the cluster has `needed` free, but the role's allowance is too small for it.
     pub fn holds_back(&self, allowance: Option<&Quantities>, needed: &Quantities) -> bool {
         allowance.is_some_and(|left| !left.contains(needed)) && self.free.contains(needed)
     }
@@ -172,12 +173,13 @@ pub fn plain(amounts: &Quantities) -> Resources {
     Resources::new(items).unwrap_or_default()
 }
 
-/// The part of an agent's free resources that is offered within an allowance.
+/// Returns the part of an agent's free resources that is offered within an allowance.
 pub fn cut(free: &Resources, allowance: &Quantities) -> Resources {
     let mut taken = Quantities::ZERO;
     let parts = free.iter().filter_map(|item| {
-        let Some(scalar) = item.value.scalar().filter(|_| is_bounded(item)) else {
-            return Some(item.clone());
+        let scalar = match item.value.scalar() {
+            Some(scalar) if is_bounded(item) => scalar,
+            _ => return Some(item.clone()),
         };
         let name: &Arc<str> = &item.kind.name;
         let part = (allowance.milli(name) - taken.milli(name)).min(scalar.milli());

@@ -1,5 +1,5 @@
-//! Exports for tests: the real scheduler of apps, with agents that offer all that is free and run
-//! each task at once. Invalid arguments panic.
+//! Builds exports for tests, from the real app scheduler and simulated agents that offer everything
+//! free and start each task instantly. Invalid arguments panic.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -38,7 +38,7 @@ pub struct Cluster {
     config: Config,
     entries: Entries,
     now: Now,
-    /// Each with all its resources.
+    /// Each agent, with its total resources.
     agents: BTreeMap<AgentId, (Arc<AgentInfo>, Resources)>,
     tasks: BTreeMap<TaskId, Task>,
     calls: Vec<Call>,
@@ -52,7 +52,7 @@ pub fn path(id: &str) -> PathId {
     PathId::parse(id).expect("valid")
 }
 
-/// An app with one port of any number.
+/// An app with one random port.
 #[must_use]
 pub fn app(id: &str, instances: u32, cpus: f64) -> App {
     App {
@@ -129,7 +129,7 @@ pub fn framework_id() -> FrameworkId {
     FrameworkId::new("framework").expect("valid")
 }
 
-/// `host0` and so on, which are also the host names.
+/// Returns `host0`, `host1` and so on, which are also the host names.
 #[must_use]
 pub fn agent_id(number: usize) -> AgentId {
     AgentId::new(&format!("host{number}")).expect("valid")
@@ -149,7 +149,7 @@ impl Cluster {
         Cluster::with_racks(&Vec::from_iter(cpus.iter().copied().zip(racks)))
     }
 
-    /// Agents with these CPUs and racks. An empty name is no rack.
+    /// Creates agents with these CPUs and racks. An empty name means no rack.
     #[must_use]
     pub fn with_racks(agents: &[(u32, &str)]) -> Cluster {
         let config = Config {
@@ -189,7 +189,9 @@ impl Cluster {
                 host: None,
             };
             let total = info.resources.clone();
-            (cluster.agents).insert(agent_id(number), (Arc::new(info), total));
+            cluster
+                .agents
+                .insert(agent_id(number), (Arc::new(info), total));
         }
         cluster.event(&Event::Subscribed {
             framework_id: framework_id(),
@@ -246,7 +248,9 @@ impl Cluster {
             }
             let mut free = total.clone();
             for task in self.tasks.values().filter(|task| task.agent_id == *id) {
-                free = (free.checked_sub(&task.resources.unallocated())).expect("it has them");
+                free = free
+                    .checked_sub(&task.resources.unallocated())
+                    .expect("it has them");
             }
             offers.push(Arc::new(Offer {
                 id: OfferId::new(id.as_str()).expect("valid"),
@@ -288,7 +292,7 @@ impl Cluster {
         }
     }
 
-    /// Runs until nothing happens any more.
+    /// Runs the cluster until nothing changes any more.
     fn settle(&mut self) {
         let mut quiet = 0;
         while quiet < QUIET_SECONDS {
@@ -320,7 +324,8 @@ impl Cluster {
         }
     }
 
-    /// Returns whether the deployment has ended, or `None` if the change is refused.
+    /// Submits a change and runs the cluster. Returns whether the deployment has finished, or
+    /// `None` if the change is rejected.
     pub fn carry_out(&mut self, change: &Change) -> Option<bool> {
         let before = self.services.deployments().len();
         let request = Request::Change {
@@ -328,7 +333,8 @@ impl Cluster {
             force: false,
             dry_run: false,
         };
-        (self.step(|services, now, step| services.on_request(now, request, step))).ok()?;
+        self.step(|services, now, step| services.on_request(now, request, step))
+            .ok()?;
         self.settle();
         Some(self.services.deployments().len() <= before)
     }
@@ -381,7 +387,7 @@ impl Cluster {
         }
     }
 
-    /// Returns whether each app has as many instances again.
+    /// Makes an agent unreachable. Returns whether each app gets back as many instances as it had.
     pub fn lose(&mut self, agent: usize) -> bool {
         let before = self.running();
         self.agents.remove(&agent_id(agent));
@@ -394,7 +400,10 @@ impl Cluster {
             self.report(&task, TaskState::Unreachable);
         }
         self.settle();
-        (self.running().iter().zip(&before)).all(|(after, before)| after >= before)
+        self.running()
+            .iter()
+            .zip(&before)
+            .all(|(after, before)| after >= before)
     }
 
     /// The number of an agent with a task of the app.
@@ -405,7 +414,7 @@ impl Cluster {
         task.agent.hostname["host".len()..].parse().expect("valid")
     }
 
-    /// The present state.
+    /// Exports the current state.
     #[must_use]
     pub fn export(&self) -> Export {
         let agent = |(id, (info, total)): (&AgentId, &(Arc<AgentInfo>, Resources))| {

@@ -1,4 +1,4 @@
-//! The answers.
+//! The results of predictions.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -9,27 +9,27 @@ use tepui_core::wire::DecodeError;
 use tepui_export::Gap;
 use thiserror::Error;
 
-/// The answer to a question.
+/// The result of a prediction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// The change completes, or all apps get their instances back.
     Fits,
-    /// These apps or jobs wait. The list is not empty.
+    /// These apps or jobs would have to wait. The list is not empty.
     DoesNotFit(Vec<Shortfall>),
-    /// Both are possible.
-    CannotTell(Doubt),
+    /// Either outcome is possible.
+    CannotTell(Uncertainty),
 }
 
 /// An app, a pod or a job.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Name {
-    /// Its id, or the name of a job.
+    /// The id of an app or pod, or the name of a job.
     pub id: String,
     /// The name of its framework.
     pub scheduler: String,
 }
 
-/// The id, or words for the tasks of another framework.
+/// Shows the id, or a description for the tasks of another framework.
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.id.as_str() {
@@ -48,49 +48,51 @@ pub struct Shortfall {
     pub framework_id: FrameworkId,
     /// How many instances it should have.
     pub wanted: usize,
-    /// How many of them do not start.
+    /// How many of the wanted instances do not start.
     pub missing: usize,
     /// How many old instances are not replaced, and keep running.
     pub old: usize,
-    /// The kind of the reason.
+    /// The category of the reason.
     pub cause: Cause,
     /// The reason in whole sentences, as the scheduler gives it.
     pub why: String,
 }
 
-/// Why instances do not start. Only [`Cause::Room`] is cured by more room.
+/// Why instances do not start. Adding capacity only fixes [`Cause::Room`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// No agent has room.
+    /// No agent has enough free resources.
     Room,
-    /// They need one particular host, or wait for one that does not answer.
+    /// The instances need one particular host, or wait for an unresponsive one.
     Host,
-    /// They would start or serve nowhere: a secret is missing, or their version keeps failing.
+    /// The instances could not become ready on any agent: a secret is missing, or their version
+    /// keeps failing.
     Blocked,
     /// No agent is left on which this job can run.
     Job,
 }
 
-/// Why there is no verdict.
+/// Why a prediction has no definite result.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Doubt {
-    /// The export lacks something that matters.
+pub enum Uncertainty {
+    /// The export lacks information that affects the result.
     Gap(Gap),
-    /// It fits in some orders of placements. In another one, these apps wait.
+    /// Everything fits in some orders of placements, but in another order these apps wait.
     Order(Vec<Shortfall>),
-    /// It fits in the orders that were tried, but this many apps compete for little room.
+    /// Everything fits in the orders that were tried, but this many apps compete for scarce
+    /// capacity.
     TooManyApps(usize),
-    /// The bound on the work was reached.
+    /// The computation budget was spent.
     TooLarge,
-    /// It depends on the outcome of this app's open deployment.
+    /// The result depends on the outcome of this app's running deployment.
     OpenDeployment(Name),
-    /// The app has an instance on this host, which does not answer.
-    SilentHost(Name, String),
+    /// The app has an instance on this host, which is unresponsive.
+    UnresponsiveHost(Name, String),
     /// This scheduler is not connected.
     Disconnected(String),
-    /// The app has no room unless volumes of removed apps are deleted.
+    /// The app does not fit unless volumes of removed apps are deleted.
     KeptVolumes(Name),
-    /// Tasks that the export does not list would compete for little room.
+    /// Tasks that the export does not list would compete for scarce capacity.
     HiddenLoad,
     /// Some instances of the app fail, and others do not.
     Failures(Name),
@@ -106,79 +108,80 @@ pub enum Doubt {
     UnusedNetwork(Name, String),
 }
 
-/// In whole sentences.
-impl fmt::Display for Doubt {
+/// Explains the uncertainty in complete sentences.
+impl fmt::Display for Uncertainty {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Doubt::Gap(gap) => gap.fmt(f),
-            Doubt::Order(shortfalls) => {
+            Uncertainty::Gap(gap) => gap.fmt(f),
+            Uncertainty::Order(shortfalls) => {
                 f.write_str("It depends on the order in which tasks are placed.")?;
                 let Some(first) = shortfalls.first() else {
                     return Ok(());
                 };
                 write!(f, " In one order, {} waits. {}", first.name, first.why)
             }
-            Doubt::TooManyApps(count) => write!(
+            Uncertainty::TooManyApps(count) => write!(
                 f,
-                "{count} apps compete for little room, and not all their orders were tried."
+                "{count} apps compete for scarce capacity, and not all their orders were tried."
             ),
-            Doubt::TooLarge => f.write_str("The calculation would take too long."),
-            Doubt::OpenDeployment(name) => {
+            Uncertainty::TooLarge => f.write_str("The calculation would take too long."),
+            Uncertainty::OpenDeployment(name) => {
                 write!(f, "It depends on the open deployment of {}.", name.id)
             }
-            Doubt::SilentHost(name, host) => write!(
+            Uncertainty::UnresponsiveHost(name, host) => write!(
                 f,
                 "An instance of {} is on {host}, which does not answer.",
                 name.id
             ),
-            Doubt::Disconnected(scheduler) => {
+            Uncertainty::Disconnected(scheduler) => {
                 write!(f, "The scheduler {scheduler} is not connected.")
             }
-            Doubt::KeptVolumes(name) => write!(
+            Uncertainty::KeptVolumes(name) => write!(
                 f,
-                "{} has no room unless the volumes of removed apps are deleted.",
+                "{} does not fit unless the volumes of removed apps are deleted.",
                 name.id
             ),
-            Doubt::Failures(Name { id, .. }) => write!(
+            Uncertainty::Failures(Name { id, .. }) => write!(
                 f,
-                "Instances of {id} fail or do not serve, so further ones may too: see `tepui why \
-                 {id}`."
+                "Instances of {id} are failing or not ready, so new ones may fail too: see \
+                 `tepui why {id}`."
             ),
-            Doubt::Rescued(name) => write!(
+            Uncertainty::Rescued(name) => write!(
                 f,
                 "The masters were rescued, and the search for newer volumes of {name} is not over."
             ),
-            Doubt::UnknownVolume(name) => write!(
+            Uncertainty::UnknownVolume(name) => write!(
                 f,
                 "An agent has a volume of {name} that is not listed yet. You may have to choose \
                  its data."
             ),
-            Doubt::ChoiceOfVolume(name) => write!(
+            Uncertainty::ChoiceOfVolume(name) => write!(
                 f,
                 "An instance of {name} waits for its volume, and may be the one that is kept."
             ),
-            Doubt::RandomPort(name, port) => write!(
+            Uncertainty::RandomPort(name, port) => write!(
                 f,
                 "{name} needs port {port}, which another new task may get as its random port."
             ),
-            Doubt::UnusedNetwork(name, network) => write!(
+            Uncertainty::UnusedNetwork(name, network) => write!(
                 f,
                 "{name} needs the network {network}. No task uses it yet, so agents may lack it."
             ),
-            Doubt::HiddenLoad => f.write_str(
-                "Work that waits, or that you may not see, would compete for little room.",
+            Uncertainty::HiddenLoad => f.write_str(
+                "Work that is waiting, or that you are not allowed to see, would compete for \
+                 scarce capacity.",
             ),
         }
     }
 }
 
-/// Why a question cannot be asked.
+/// Why a prediction cannot be made.
 #[derive(Clone, Debug, Error)]
 pub enum Error {
     /// The entries of a scheduler are invalid.
     #[error("the state of a scheduler is damaged: {0}")]
     Entries(#[from] DecodeError),
-    /// An agent keeps more than it has.
+    /// An agent's reservations and volumes exceed its resources.
     #[error("the resources of an agent are damaged: {0}")]
     Resources(#[from] ConversionError),
     /// The export has no such scheduler.

@@ -1,9 +1,9 @@
 //! The rules by which the tasks of one app, job or other framework are placed.
 
 use crate::agents::Agents;
+use crate::available::Available;
 use crate::progress::waits_for;
-use crate::room::Room;
-use crate::{Doubt, Name};
+use crate::{Name, Uncertainty};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
@@ -19,8 +19,9 @@ use tepui_services::placement::{self, AppPlacement, Reliability, Reservation, Up
 use tepui_services::{App, HealthCheck, Services, Task, UnreachableStrategy};
 use tepui_workload::{Census, Constraint, Demand, Needs, Operator};
 
-/// Failed checks do not count during their grace period, so only the time shows them.
-const SERVES_WITHIN_MS: i64 = 10_000;
+/// A running task that has not passed its checks after this time counts as failing. Failed checks
+/// are ignored during their grace period, so only the time reveals them.
+const READY_WITHIN_MS: i64 = 10_000;
 
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent properties")]
@@ -31,43 +32,46 @@ pub struct Work {
     pub principal: Option<String>,
     pub accepts: Accepts,
     pub needs: Needs,
-    /// A [`crate::progress::Progress`] changes it, and undoes that at its end.
+    /// The counts for the constraints. A [`crate::progress::Progress`] changes them, and restores
+    /// them when it ends.
     pub census: RefCell<Census>,
     pub wanted: usize,
     pub limits: UpgradeLimits,
     pub canaries: usize,
     pub promotes_itself: bool,
-    /// In the order in which they are killed.
+    /// The current instances, in the order in which they are killed.
     pub instances: Vec<Instance>,
     /// The indices of the instances that are to be replaced.
     pub old: Vec<usize>,
     pub idle: Vec<Reservation>,
     pub additions: Vec<(Reservation, Needs)>,
-    /// Why no task can start, wherever there is room.
+    /// Why no task can start, regardless of free capacity.
     pub why_blocked: Option<String>,
     /// If set, "fits" becomes "cannot tell" for this reason.
-    pub doubt_if_fits: Option<Doubt>,
+    pub uncertainty_if_fits: Option<Uncertainty>,
     /// If set, "does not fit" becomes "cannot tell" for this reason.
-    pub doubt_if_not: Option<Doubt>,
+    pub uncertainty_if_shortfall: Option<Uncertainty>,
     pub is_changing: bool,
-    /// Whether its upgrade waits for a person, so that new tasks are of the previous version.
+    /// Whether the app's rolling update waits for a user, so that new tasks use the previous
+    /// version.
     pub is_held: bool,
     /// See [`AppPlacement::paused_at`].
     pub paused_at: Option<usize>,
-    /// Whether all tasks of its version fail. Then it has [`Self::why_blocked`].
+    /// Whether all tasks of this version fail. [`Self::why_blocked`] is then set.
     pub keeps_failing: bool,
-    /// Whether it has instances, and all have run for long without passing their checks.
+    /// Whether the app has instances, and all have run for a long time without passing their
+    /// checks.
     pub never_passes_checks: bool,
     pub is_on_every_agent: bool,
-    /// For such an app: a host that is not offered, and has an instance to replace.
+    /// For an every-agent app: a host that sends no offers, but has an instance to replace.
     pub closed_host: Option<String>,
     /// How long after its agent is marked unreachable a task is replaced. `None` means never.
     pub replaces_unreachable: Option<Duration>,
-    /// Whether the scheduler's own health checks replace a task on a silent agent anyway.
+    /// Whether the scheduler's own health checks replace a task on an unresponsive agent anyway.
     pub replaces_unhealthy: bool,
     pub has_groups: bool,
     pub is_one_per_host: bool,
-    /// Whether the place of one instance decides how many others fit.
+    /// Whether the placement of one instance decides how many others fit.
     pub depends_on_first_choice: bool,
 }
 
@@ -80,7 +84,7 @@ pub struct Instance {
 }
 
 impl Work {
-    /// Tasks without instances or constraints.
+    /// Creates work for `count` new tasks, without existing instances or constraints.
     pub fn new(framework: &Framework, id: &str, role: Role, needs: Needs, count: usize) -> Work {
         let info = &framework.info;
         let unnamed = || FrameworkId::new("none").expect("it is a valid id");
@@ -107,9 +111,9 @@ impl Work {
             idle: Vec::new(),
             additions: Vec::new(),
             why_blocked: None,
-            doubt_if_fits: (!framework.is_connected)
-                .then(|| Doubt::Disconnected(info.name.clone())),
-            doubt_if_not: None,
+            uncertainty_if_fits: (!framework.is_connected)
+                .then(|| Uncertainty::Disconnected(info.name.clone())),
+            uncertainty_if_shortfall: None,
             is_changing: false,
             is_held: false,
             paused_at: None,
@@ -131,7 +135,7 @@ impl Work {
         services: &Services,
         placement: AppPlacement,
     ) -> Work {
-        // No `..` here: each rule of the scheduler must be obeyed.
+        // No `..` here, so that each new rule of the scheduler must be handled.
         let AppPlacement {
             definition,
             needs,
@@ -170,66 +174,72 @@ impl Work {
             replaces_unhealthy: app.health_checks.iter().any(kills_from_scheduler),
             ..Work::new(framework, app.id.as_str(), role, needs, wanted)
         };
-        work.note_constraints(&app.constraints);
+        work.apply_constraints(&app.constraints);
         let export = agents.export;
         let reliability = services.reliability(app, export.taken_at, &|id| export.answers(id));
         for instance in instances {
             work.add_instance(agents, instance, app, reliability);
         }
-        work.note_reliability(reliability, export.taken_at);
+        work.apply_reliability(reliability, export.taken_at);
         if work.is_on_every_agent {
             work.want_every_agent(agents);
         }
-        // Whether the deployment goes on or is undone, only the size of tasks would matter.
+        // The deployment may continue or be rolled back. That matters only if the two versions'
+        // tasks differ in size.
         let mut instances = work.instances.iter();
-        if is_changing && instances.any(|one| differs_in_size(&one.task.definition.app, app)) {
-            work.doubt_if_fits = Some(Doubt::OpenDeployment(work.name.clone()));
+        if is_changing
+            && instances.any(|instance| differs_in_size(&instance.task.definition.app, app))
+        {
+            work.uncertainty_if_fits = Some(Uncertainty::OpenDeployment(work.name.clone()));
         }
         if is_searching {
-            work.doubt_if_fits = Some(Doubt::Rescued(work.name.clone()));
+            work.uncertainty_if_fits = Some(Uncertainty::Rescued(work.name.clone()));
         }
         if may_reclaim && (work.has_volumes() || !work.needs.disk.is_zero()) {
-            work.doubt_if_not = Some(Doubt::KeptVolumes(work.name.clone()));
+            work.uncertainty_if_shortfall = Some(Uncertainty::KeptVolumes(work.name.clone()));
         }
-        work.note_unknown(agents, services, app);
+        work.check_uncertainties(agents, services, app);
         work
     }
 
-    /// Notes what an app needs besides room, and what the export does not show of that.
-    fn note_unknown(&mut self, agents: &Agents<'_>, services: &Services, app: &App) {
+    /// Records what an app needs besides capacity, such as volumes, networks and secrets, and where
+    /// the export leaves that uncertain.
+    fn check_uncertainties(&mut self, agents: &Agents<'_>, services: &Services, app: &App) {
         if self.has_volumes() {
             // A volume on which the new version has run stays with that version.
             if self.is_held {
-                self.doubt_if_fits = Some(Doubt::OpenDeployment(self.name.clone()));
+                self.uncertainty_if_fits = Some(Uncertainty::OpenDeployment(self.name.clone()));
             }
             if agents.with_unknown_volumes.contains(&app.id) {
-                self.doubt_if_fits = Some(Doubt::UnknownVolume(self.name.clone()));
+                self.uncertainty_if_fits = Some(Uncertainty::UnknownVolume(self.name.clone()));
             }
-            // Also after a scaling down, the scheduler may keep that instance and stop another.
+            // Even after a scale-down, the scheduler may keep the instance on the unresponsive
+            // agent and stop another.
             let view = services.app(&app.id);
             let mut tasks = view.iter().flat_map(|view| view.tasks.values());
             if let Some(task) = tasks.find(|task| !agents.export.answers(&task.agent.id)) {
                 let host = task.agent.hostname.clone();
-                self.doubt_if_fits = Some(Doubt::SilentHost(self.name.clone(), host));
+                self.uncertainty_if_fits =
+                    Some(Uncertainty::UnresponsiveHost(self.name.clone(), host));
             }
             // While it scales down, the scheduler may keep an instance that waits for its volume.
             let before = view.map_or(0, |view| view.instances as usize);
             if !self.old.is_empty() && self.wanted < before && self.instances.len() < before {
-                self.doubt_if_fits = Some(Doubt::ChoiceOfVolume(self.name.clone()));
+                self.uncertainty_if_fits = Some(Uncertainty::ChoiceOfVolume(self.name.clone()));
             }
         }
-        if let Some(doubt) = agents.networks.doubt(app) {
-            self.doubt_if_fits = Some(doubt);
+        if let Some(uncertainty) = agents.networks.uncertainty(app) {
+            self.uncertainty_if_fits = Some(uncertainty);
         }
         let hidden = Gap::HiddenDeployment(app.id.clone());
         if agents.export.gaps.contains(&hidden) {
-            self.doubt_if_fits = Some(Doubt::Gap(hidden));
+            self.uncertainty_if_fits = Some(Uncertainty::Gap(hidden));
         }
-        self.note_secrets(agents, app.secret_names());
-        self.note_gaps(agents);
+        self.check_secrets(agents, app.secret_names());
+        self.check_gaps(agents);
     }
 
-    pub fn note_constraints(&mut self, constraints: &[Constraint]) {
+    pub fn apply_constraints(&mut self, constraints: &[Constraint]) {
         let is_about_hosts = |one: &Constraint| matches!(&*one.field, "hostname" | "@hostname");
         let mut limited_fields = 0;
         for constraint in constraints {
@@ -248,14 +258,16 @@ impl Work {
         self.depends_on_first_choice |= limited_fields > 1;
     }
 
-    fn note_reliability(&mut self, reliability: Reliability, now: Wall) {
+    fn apply_reliability(&mut self, reliability: Reliability, now: Wall) {
         let mut all = self.instances.iter();
         self.never_passes_checks =
-            !self.instances.is_empty() && all.all(|one| is_late(&one.task, now));
+            !self.instances.is_empty() && all.all(|instance| is_late(&instance.task, now));
         let id = &self.name.id;
         match reliability {
             Reliability::Works => {}
-            Reliability::Mixed => self.doubt_if_fits = Some(Doubt::Failures(self.name.clone())),
+            Reliability::Mixed => {
+                self.uncertainty_if_fits = Some(Uncertainty::Failures(self.name.clone()))
+            }
             Reliability::Fails => {
                 self.keeps_failing = true;
                 let why = format!("The tasks of this version keep failing: see `tepui why {id}`.");
@@ -264,8 +276,8 @@ impl Work {
         }
     }
 
-    /// `app` is the version of new tasks. An instance that fails keeps its resources, but does not
-    /// count.
+    /// Adds an existing instance. `app` is the version of new tasks. A failing instance keeps its
+    /// resources, but does not count.
     fn add_instance(
         &mut self,
         agents: &Agents<'_>,
@@ -280,26 +292,29 @@ impl Work {
         let host = index.map(|index| &agents.all[index]);
         let is_reachable =
             host.is_some_and(|host| !matches!(host.exported.state, AgentState::Unreachable(_)));
-        let is_silent = host.is_some_and(|host| host.exported.state == AgentState::Silent);
+        let is_unresponsive = host.is_some_and(|host| host.exported.state == AgentState::Silent);
         let stays_lost =
             !is_reachable && self.replaces_unreachable.is_none() && !self.has_volumes();
         if is_late(&task, agents.export.taken_at) && is_reachable && !fails && is_like_new() {
-            self.doubt_if_fits = Some(Doubt::Failures(self.name.clone()));
+            self.uncertainty_if_fits = Some(Uncertainty::Failures(self.name.clone()));
         }
-        let lacks_data =
-            (task.reservation.as_ref()).is_some_and(|key| agents.missing_volumes.contains(key));
+        let lacks_data = task
+            .reservation
+            .as_ref()
+            .is_some_and(|key| agents.missing_volumes.contains(key));
         let is_usable = is_reachable && !fails && !(lacks_data && task.started_at.is_none());
         if !is_reachable && self.has_volumes() && of.is_old {
-            // Its old task cannot end, so the upgrade cannot either.
+            // The old task cannot be stopped, so the rolling update cannot finish.
             self.why_blocked = Some(waits_for(&task.agent.hostname));
         }
-        if is_silent || stays_lost {
+        if is_unresponsive || stays_lost {
             let host = task.agent.hostname.to_string();
-            self.doubt_if_fits = Some(Doubt::SilentHost(self.name.clone(), host));
+            self.uncertainty_if_fits = Some(Uncertainty::UnresponsiveHost(self.name.clone(), host));
         }
         match index {
             Some(agent) if is_usable && !agents.all[agent].is_draining => {
-                // A new leader learns of a maintenance only from the master.
+                // Check the agent too, because a restored scheduler only learns of maintenance from
+                // the master.
                 let is_old =
                     of.is_old || (agents.all[agent].is_evacuated && !self.is_tied_to_agents());
                 if is_old {
@@ -314,7 +329,9 @@ impl Work {
             }
             _ => {
                 if of.is_counted {
-                    (self.census.get_mut()).remove_as(&task.agent, task.is_misplaced);
+                    self.census
+                        .get_mut()
+                        .remove_as(&task.agent, task.is_misplaced);
                 }
                 if let Some(reservation) = Reservation::of(&task) {
                     self.additions.retain(|(one, _)| one.key != reservation.key);
@@ -324,7 +341,8 @@ impl Work {
         }
     }
 
-    /// The app wants a task on each agent that would be offered and allowed if it were empty.
+    /// Sets the wanted number of an every-agent app: one task on each agent that sends offers and
+    /// satisfies the constraints.
     fn want_every_agent(&mut self, agents: &Agents<'_>) {
         let mut offers = Vec::new();
         for host in agents.all.iter().filter(|host| host.is_open) {
@@ -336,19 +354,25 @@ impl Work {
         let before = self.census.borrow().clone();
         for index in &self.old {
             let task = &self.instances[*index].task;
-            (self.census.get_mut()).remove_as(&task.agent, task.is_misplaced);
+            self.census
+                .get_mut()
+                .remove_as(&task.agent, task.is_misplaced);
         }
         let nothing = Needs::default();
         let demand = Demand::new(&nothing, offers.len());
-        let vacant = Room::new(agents).choose(offers, self, &demand).len();
+        let vacant = Available::new(agents).choose(offers, self, &demand).len();
         self.census = RefCell::new(before);
-        // An upgrade stops the task on such an agent too, and then waits for an offer from it.
+        // A rolling update also stops the task on an agent that sends no offers, and then waits for
+        // an offer from it.
         let old = self.old.iter().map(|index| &self.instances[*index]);
-        let closed =
-            Vec::from_iter(old.filter(|one| !agents.export.takes_tasks(&one.task.agent.id)));
-        self.closed_host = closed.first().map(|one| one.task.agent.hostname.clone());
+        let closed = Vec::from_iter(
+            old.filter(|instance| !agents.export.takes_tasks(&instance.task.agent.id)),
+        );
+        self.closed_host = closed
+            .first()
+            .map(|instance| instance.task.agent.hostname.clone());
         self.wanted = (self.instances.len() - self.old.len() + vacant + closed.len()).max(1);
-        // Each task is replaced in its place, so the upgrade strategy needs no room.
+        // Each task is replaced in place, so the upgrade strategy needs no extra capacity.
         self.canaries = 0;
         self.limits = UpgradeLimits {
             capacity: self.wanted,
@@ -356,17 +380,21 @@ impl Work {
         };
     }
 
-    pub fn note_secrets<'n>(&mut self, agents: &Agents<'_>, of: impl IntoIterator<Item = &'n str>) {
+    pub fn check_secrets<'n>(
+        &mut self,
+        agents: &Agents<'_>,
+        of: impl IntoIterator<Item = &'n str>,
+    ) {
         let Some(why) = agents.export.secrets.why_waiting(of) else {
             return;
         };
         self.why_blocked.get_or_insert(why);
         if agents.export.gaps.contains(&Gap::HiddenSecrets) {
-            self.doubt_if_not = Some(Doubt::Gap(Gap::HiddenSecrets));
+            self.uncertainty_if_shortfall = Some(Uncertainty::Gap(Gap::HiddenSecrets));
         }
     }
 
-    pub fn note_gaps(&mut self, agents: &Agents<'_>) {
+    pub fn check_gaps(&mut self, agents: &Agents<'_>) {
         for gap in &agents.export.gaps {
             let matters = match gap {
                 Gap::Described => true,
@@ -377,7 +405,8 @@ impl Work {
                         && agents.has_reservations
                         && self.needs.accepted_roles.is_empty()
                 }
-                // They matter only for lost load, for one app, and for missing secrets.
+                // These gaps matter only for lost load, for one app, or for missing secrets, and
+                // are handled there.
                 Gap::HiddenApps
                 | Gap::HiddenJobs
                 | Gap::HiddenDeployment(_)
@@ -385,7 +414,7 @@ impl Work {
                 | Gap::NotRecorded(_) => false,
             };
             if matters {
-                self.doubt_if_fits = Some(Doubt::Gap(gap.clone()));
+                self.uncertainty_if_fits = Some(Uncertainty::Gap(gap.clone()));
             }
         }
     }
@@ -402,7 +431,7 @@ impl Work {
         self.has_volumes() || self.is_on_every_agent
     }
 
-    /// The scalars of one task, with its volumes.
+    /// The scalar resources of one task, including its volumes.
     pub fn amounts(&self) -> Quantities {
         let volumes = self
             .needs
@@ -426,8 +455,15 @@ impl Work {
 }
 
 fn is_late(task: &Task, now: Wall) -> bool {
-    let has_passed = task.is_ready && task.health.iter().all(|one| one.first_success.is_some());
-    !has_passed && (task.started_at).is_some_and(|start| now.0 - start.0 > SERVES_WITHIN_MS)
+    let has_passed = task.passed_readiness_check
+        && task
+            .health
+            .iter()
+            .all(|health| health.first_success.is_some());
+    !has_passed
+        && task
+            .started_at
+            .is_some_and(|start| now.0 - start.0 > READY_WITHIN_MS)
 }
 
 fn kills_from_scheduler(check: &HealthCheck) -> bool {

@@ -1,11 +1,11 @@
-//! A saved copy of a cluster: one JSON object, which the leader also serves at [`crate::PATH`].
+//! The file format of an export: one JSON object, which the leader also serves at [`crate::PATH`].
 //!
 //! | key | value |
 //! |---|---|
 //! | `tepui_copy` | [`VERSION`] |
 //! | `export` | the [`Export`] in the wire format, as Base64 |
 //!
-//! Version 1 is that of 0.2.0, which has a master's pages instead of an export.
+//! Version 1 is the format of 0.2.0, which contains a master's API responses instead of an export.
 
 use crate::Export;
 use alloc::string::{String, ToString};
@@ -15,30 +15,31 @@ use serde_json::{Value, json};
 use tepui_core::wire;
 use thiserror::Error;
 
-/// The key that has the version of a copy.
+/// The key that contains the format's version.
 pub const VERSION_KEY: &str = "tepui_copy";
-/// Increase this if a previous release would misread a new copy. All previous versions must open.
+/// Increase this if a previous release would misread a new file. Files of all previous versions
+/// must still open.
 pub const VERSION: u64 = 2;
 const EXPORT_KEY: &str = "export";
 
-/// Why a document has no export. The text follows the name of its file.
+/// Why a document contains no export. The message is meant to follow the file's name.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum FileError {
-    /// It has no version.
-    #[error("is no copy of a cluster: `tepui rehearse --save FILE` makes one")]
+    /// The document has no version key.
+    #[error("is not a cluster snapshot: create one with `tepui rehearse --save FILE`")]
     NoCopy,
-    /// It has version 1.
-    #[error("is a copy of 0.2.0: save a new one with `tepui rehearse --save FILE`")]
+    /// The document has version 1, from release 0.2.0.
+    #[error("is a snapshot from 0.2.0: save a new one with `tepui rehearse --save FILE`")]
     Described,
-    /// A later release has written it.
-    #[error("is a copy of version {0}, and this tepui reads up to {VERSION}: upgrade it")]
+    /// A later release wrote the document.
+    #[error("is a snapshot of version {0}, and this tepui reads up to {VERSION}: upgrade it")]
     Later(u64),
-    /// It was changed after it was written.
+    /// The document was changed after it was written.
     #[error("is damaged ({0}): save it again")]
     Damaged(String),
 }
 
-/// The document of an export.
+/// Converts an export to its JSON document.
 #[must_use]
 pub fn write(export: &Export) -> Value {
     json!({ VERSION_KEY: VERSION, EXPORT_KEY: STANDARD.encode(wire::encode(export)) })
@@ -47,7 +48,7 @@ pub fn write(export: &Export) -> Value {
 /// Reads the result of [`write()`].
 ///
 /// # Errors
-/// If it is something else.
+/// If the document is not a valid export of the current version.
 pub fn read(document: &Value) -> Result<Export, FileError> {
     match document[VERSION_KEY].as_u64() {
         None | Some(0) => return Err(FileError::NoCopy),

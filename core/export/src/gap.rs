@@ -9,19 +9,20 @@ use tepui_services::PathId;
 /// A fact that an export does not have. A tool must not predict anything that depends on it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Gap {
-    /// Some apps are only load, so their service ports and dependencies are not known.
+    /// Some apps appear only as anonymous load, so their service ports and dependencies are
+    /// unknown.
     HiddenApps,
     /// Some jobs are not listed.
     HiddenJobs,
-    /// The reader may not list all secrets. One that is not listed may exist.
+    /// The reader is not allowed to list all secrets, so an unlisted secret may exist.
     HiddenSecrets,
-    /// The reader may not see the quota of this role, which has one.
+    /// This role has a quota that the reader is not allowed to see.
     HiddenQuota(Role),
     /// The app has a deployment that also changes hidden apps.
     HiddenDeployment(PathId),
-    /// The scheduler with this name has not stored its flags, so their defaults stand in.
+    /// The scheduler with this name has not stored its flags, so their defaults are used.
     SchedulerSettings(String),
-    /// The export was made from what 0.2.0 shows of a cluster, and not from its state.
+    /// The export was derived from the API responses of a 0.2.0 cluster, and not from its state.
     Described,
     /// The scheduler with this name is not in the recording from which the export was made.
     NotRecorded(String),
@@ -49,8 +50,9 @@ impl fmt::Display for Gap {
                 "The scheduler {name} was not recorded, so its tasks count only as load."
             ),
             Gap::Described => f.write_str(
-                "A copy of 0.2.0 lacks flags, secrets, the health of instances, open deployments, \
-                 maintenance, kinds of disks, and idle or kept volumes. Save a new one.",
+                "A snapshot from 0.2.0 lacks flags, secrets, the health of instances, open \
+                 deployments, maintenance, kinds of disks, and idle or kept volumes. Save a new \
+                 one.",
             ),
         }
     }

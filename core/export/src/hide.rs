@@ -1,5 +1,5 @@
-//! Turns work into anonymous load. It then uses the same resources and the same share of quotas,
-//! but never changes. This hides it from a reader, and spares a simulation its cost.
+//! Turns work into anonymous load, which uses the same resources and the same share of quotas, but
+//! never changes. This hides the work from a reader, and saves the cost of simulating it.
 
 use crate::{Agent, Apps, Export, Framework, Gap, Scheduler, Task, Viewer};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -100,8 +100,8 @@ impl Export {
         }
     }
 
-    /// Gives the roles that the reader may not see names such as `other-1`. Of their settings only
-    /// the guarantees stay, because these decide what is left for the reader's work.
+    /// Renames the roles that the reader may not see to `other-1` and so on. Only their guarantees
+    /// are kept, because those decide what is left for the reader's work.
     pub(crate) fn hide_roles(&mut self, viewer: &dyn Viewer) -> Result<(), DecodeError> {
         let may = |action, role: &Role| viewer.may(action, &Object::role(role.as_str()));
         let is_visible = |role: &Role| may(Action::ViewRoles, role) && may(Action::GetQuotas, role);
@@ -185,11 +185,12 @@ impl Export {
 }
 
 impl Agent {
-    /// The same agent, on which the load is a reservation for a role that no framework has. That
-    /// role lies below the one that uses the load, so it counts for the same quota.
+    /// Returns a copy of the agent in which the load is a reservation for a role that no framework
+    /// has. That role is a child of the role that uses the load, so it counts against the same
+    /// quota.
     ///
     /// # Errors
-    /// If the load is no part of the agent's resources, which only a damaged export says.
+    /// If the load is not part of the agent's resources, which only happens in a damaged export.
     pub fn with_load_reserved(&self) -> Result<Agent, ConversionError> {
         let mut free = self.total()?;
         let mut flags = Resources::default();
@@ -234,7 +235,8 @@ fn add_load(agents: &mut BTreeMap<AgentId, Agent>, agent_id: &AgentId, used: &Re
     }
 }
 
-/// What a reservation or a volume was made of, allocated to the role that has it.
+/// Returns the underlying resource kind of a reservation or a volume, allocated to the role that
+/// owns it.
 fn as_load(kept: &ResourceKind) -> ResourceKind {
     ResourceKind {
         allocation: kept.reserved_role().cloned(),
@@ -250,10 +252,11 @@ fn load_role(user: Option<&Role>) -> Role {
     Role::new(&name).unwrap_or_else(|_| load_role(None))
 }
 
-/// The kind in an agent's flags from which a reservation or a volume was made.
+/// Returns the resource kind in the agent's flags from which a reservation or a volume was created.
 fn as_flag(kept: &ResourceKind) -> ResourceKind {
     let mut kind = kept.clone();
-    (kind.reservations).retain(|level| level.kind == ReservationType::Static);
+    kind.reservations
+        .retain(|level| level.kind == ReservationType::Static);
     kind.shared = false;
     if let Some(disk) = &mut kind.disk {
         disk.volume = None;
@@ -275,7 +278,7 @@ fn renamed(resources: &Resources, names: &BTreeMap<Role, Role>) -> Resources {
                 *role = name.clone();
             }
         }
-        // Distinct resources of one agent stay distinct under other names.
+        // This cannot fail: distinct resources of one agent stay distinct after renaming.
         let _ = all.include(&item);
     }
     all

@@ -1,16 +1,16 @@
-//! The state of a cluster at one moment, in the types by which masters and schedulers decide. Every
-//! tool that predicts something begins with an [`Export`].
+//! The state of a cluster at one moment, in the types that masters and schedulers use for their
+//! decisions. Every prediction tool starts from an [`Export`].
 //!
-//! The leading master makes it alone, because it stores the schedulers' entries too. An export has
-//! no commands, variables or values of secrets. Work that its reader may not see is only
-//! [load](Agent::load).
+//! The leading master creates it on its own, because it also stores the schedulers' entries. An
+//! export contains no commands, environment variables or secret values. Work that its reader may
+//! not see appears only as [load](Agent::load).
 //!
 //! | module | contents |
 //! |---|---|
-//! | `take` | makes an export of a master, for a [`Viewer`] |
+//! | `take` | creates an export from a master, for a [`Viewer`] |
 //! | `hide` | turns apps, tasks and roles into anonymous load |
-//! | `waiting` | sums up what that work still waits for |
-//! | `file` | the format of a saved copy |
+//! | `waiting` | sums up the resources that such work still waits for |
+//! | `file` | the file format |
 #![no_std]
 
 extern crate alloc;
@@ -51,7 +51,7 @@ pub const PATH: &str = "/export";
 /// A cluster at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Export {
-    /// The moment, by the leader's clock.
+    /// When the export was taken, by the leader's clock.
     pub taken_at: Wall,
     /// The leader's flags.
     pub settings: leading::Config,
@@ -65,8 +65,8 @@ pub struct Export {
     pub frameworks: Vec<Framework>,
     /// The names and versions of secrets.
     pub secrets: SecretVersions,
-    /// What waits for room without being listed: queued runs of jobs, the missing instances of
-    /// apps that are only load, the successors of tasks that are moved, and other frameworks that
+    /// The resources that unlisted work is waiting for: queued runs of jobs, the missing instances
+    /// of hidden apps, the replacements of tasks that are being moved, and other frameworks that
     /// want offers.
     pub waiting: Quantities,
     /// What the export lacks.
@@ -76,26 +76,26 @@ pub struct Export {
 /// An agent.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Agent {
-    /// Its description, with its id and the resources of its flags.
+    /// The agent's description, with its id and the resources from its flags.
     pub info: Arc<AgentInfo>,
     /// Its dynamic reservations and persistent volumes.
     pub kept: Resources,
     /// Whether it can be used.
     pub state: AgentState,
-    /// What is used by work that the export does not list, allocated to its roles.
+    /// The resources that unlisted work uses, each allocated to its role.
     pub load: Resources,
 }
 
-/// What the leader has found out about an agent. See also [`OperatorState::marks`].
+/// The state of an agent, as the leader sees it. See also [`OperatorState::marks`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AgentState {
-    /// It answers.
+    /// The agent responds to pings.
     Connected,
-    /// It answers, but is not offered: its disk is full, or it is not on the whitelist.
+    /// The agent responds, but is not offered: its disk is full, or it is not on the whitelist.
     Closed,
-    /// It does not answer, and is not marked as unreachable yet.
+    /// The agent is unresponsive, but is not marked as unreachable yet.
     Silent,
-    /// It was marked as unreachable at this time. Its tasks and reservations are not known.
+    /// The agent was marked as unreachable at this time. Its tasks and reservations are unknown.
     Unreachable(Wall),
 }
 
@@ -108,7 +108,7 @@ pub struct Framework {
     pub is_connected: bool,
     /// Its tasks.
     pub tasks: Vec<Task>,
-    /// Its executors, without those that agents make for commands.
+    /// The framework's executors, without those that agents create for command tasks.
     pub executors: Vec<Executor>,
     /// The state of its scheduler, if that is one of Tepui's own.
     pub scheduler: Option<Scheduler>,
@@ -123,7 +123,7 @@ pub struct Task {
     pub name: String,
     /// Its agent.
     pub agent_id: AgentId,
-    /// Allocated to its role.
+    /// The task's resources, allocated to its role.
     pub resources: Resources,
     /// One of [`Framework::executors`] on its agent.
     pub executor_id: Option<ExecutorId>,
@@ -140,7 +140,7 @@ pub struct Executor {
     pub id: ExecutorId,
     /// Its agent.
     pub agent_id: AgentId,
-    /// Its own, without those of its tasks.
+    /// The executor's own resources, without those of its tasks.
     pub resources: Resources,
 }
 
@@ -156,9 +156,9 @@ pub enum Scheduler {
 /// The scheduler of jobs.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Jobs {
-    /// See [`without_program`].
+    /// The jobs, without their commands. See [`without_program`].
     pub definitions: Vec<Job>,
-    /// From its flags; `None` if it has not stored them.
+    /// The default size of jobs, from the scheduler's flags; `None` if it has not stored them.
     pub default_size: Option<DefaultSize>,
 }
 
@@ -171,7 +171,8 @@ pub struct Apps {
 }
 
 impl Apps {
-    /// `entries` must be [redacted](tepui_services::export::redact).
+    /// Wraps a scheduler's flags and stored entries, which must be
+    /// [redacted](tepui_services::export::redact).
     #[must_use]
     pub fn new(config: tepui_services::Config, entries: Entries) -> Apps {
         let entries = entries.into_iter().map(|(key, bytes)| (key, Value(bytes)));
@@ -189,7 +190,9 @@ impl Apps {
 
     /// The ids of its apps.
     pub fn ids(&self) -> impl Iterator<Item = PathId> {
-        (self.entries.keys()).filter_map(|key| tepui_services::export::app_of_entry(key))
+        self.entries
+            .keys()
+            .filter_map(|key| tepui_services::export::app_of_entry(key))
     }
 
     /// The keys of the volumes whose data is missing on their agents.
@@ -200,7 +203,7 @@ impl Apps {
         tepui_services::export::missing_volumes(&self.entries())
     }
 
-    /// The scheduler as a new leader would begin at the time `at`.
+    /// Restores the scheduler, as a new leader would at the time `at`.
     ///
     /// # Errors
     /// If the entries are invalid.
@@ -215,7 +218,8 @@ fn entries_of(stored: &BTreeMap<String, Value>) -> Entries {
 }
 
 impl Jobs {
-    /// Why the scheduler would refuse `job` because of its parents. `earlier` are posted before it.
+    /// Checks a job's parents as the scheduler would, assuming that the `earlier` jobs were posted
+    /// first.
     ///
     /// # Errors
     /// If a parent is missing, or the parents form a cycle.
@@ -250,7 +254,7 @@ impl Export {
         matches!(state, Some(AgentState::Connected | AgentState::Closed))
     }
 
-    /// Whether Tepui's schedulers would start tasks on an agent that has room.
+    /// Whether Tepui's schedulers would start tasks on an agent, if it has free resources.
     #[must_use]
     pub fn takes_tasks(&self, id: &AgentId) -> bool {
         let Some(Agent { info, state, .. }) = self.agents.get(id) else {
@@ -279,10 +283,10 @@ impl Export {
 }
 
 impl Agent {
-    /// All its resources, with reservations and volumes.
+    /// Returns all resources of the agent, with reservations and volumes applied.
     ///
     /// # Errors
-    /// If its flags have less than it keeps, which only a damaged export says.
+    /// If the reservations exceed the agent's resources, which only happens in a damaged export.
     pub fn total(&self) -> Result<Resources, ConversionError> {
         let flags = self.info.resources.unallocated();
         flags.with_stored_changes(&self.kept)

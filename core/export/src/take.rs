@@ -1,4 +1,4 @@
-//! Makes the export of a leading master.
+//! Creates an export from a leading master.
 
 use crate::{
     Agent, AgentState, Apps, Executor, Export, Framework, Gap, Scheduler, Task, entries_of,
@@ -23,9 +23,9 @@ use tepui_jobs::{Activity, DefaultSize, Job, Jobs};
 use tepui_services::{Config, PathId, Services, export};
 use tepui_workload::SecretVersions;
 
-/// How the name begins under which `tepui service` stores its entries.
+/// The prefix of the name under which `tepui service` stores its entries.
 pub const APPS_PREFIX: &str = "service/";
-/// The same for `tepui cron`.
+/// The prefix of the name under which `tepui cron` stores its entries.
 pub const JOBS_PREFIX: &str = "cron/";
 
 /// What the reader of an export may see.
@@ -34,7 +34,7 @@ pub trait Viewer {
     fn may(&self, action: Action, object: &Object<'_>) -> bool;
     /// Whether the reader may see a framework.
     fn sees_framework(&self, framework: &FrameworkInfo) -> bool;
-    /// Whether the reader may see a task of a visible framework. Those of apps are not asked for.
+    /// Whether the reader may see a task of a visible framework. Not called for the tasks of apps.
     fn sees_task(&self, framework: &FrameworkInfo, task: &TaskInfo) -> bool;
 }
 
@@ -56,8 +56,8 @@ impl Viewer for Everything {
     }
 }
 
-/// What an export is made of. It shares its values with the master, so that it is quick to take,
-/// and the rest of the work can be done on another thread.
+/// The input for an export. It shares its values with the master, so it is cheap to take, and the
+/// rest of the work can run on another thread.
 #[derive(Debug)]
 pub struct Source {
     snapshot: Snapshot,
@@ -72,14 +72,14 @@ pub struct Source {
 /// The state of a scheduler's leader in a flight recording.
 #[derive(Clone, Debug)]
 pub enum Recorded {
-    /// Of `tepui service`.
+    /// The state of `tepui service`.
     Apps(Box<Services>),
-    /// Of `tepui cron`.
+    /// The state of `tepui cron`.
     Jobs(Box<Jobs>),
 }
 
 impl Source {
-    /// `None` unless the master leads.
+    /// Takes the state of a master. Returns `None` unless it is the leader.
     #[must_use]
     pub fn of(node: &MasterNode) -> Option<Source> {
         let leading = node.leading()?;
@@ -117,9 +117,11 @@ impl Source {
         for part in &self.snapshot.frameworks {
             let id = part.info.id.as_ref();
             let mut records = self.schedulers.iter();
-            let record = records
-                .find(|(_, one)| Some(&one.term().framework_id) == id)
-                .filter(|_| viewer.sees_framework(&part.info));
+            let record = if viewer.sees_framework(&part.info) {
+                records.find(|(_, record)| Some(&record.term().framework_id) == id)
+            } else {
+                None
+            };
             let scheduler = match (record, &self.recorded) {
                 (Some((name, record)), None) => export.stored(name, record, &part.info, viewer)?,
                 (Some(_), Some(recorded)) => {
@@ -135,10 +137,11 @@ impl Source {
             let tasks = part
                 .tasks
                 .iter()
-                .filter(|_| !has_apps)
-                .filter(|task| !viewer.sees_task(&part.info, &task.info));
+                .filter(|task| !has_apps && !viewer.sees_task(&part.info, &task.info));
             hidden.extend(tasks.map(|task| (id, &task.info.task_id)));
-            (export.frameworks).push(framework(part, &self.snapshot.agents, scheduler));
+            export
+                .frameworks
+                .push(framework(part, &self.snapshot.agents, scheduler));
         }
         let visible: BTreeSet<_> = self
             .snapshot
@@ -197,7 +200,7 @@ impl Export {
         self.gone = gone.map(|lost| (lost.id.clone(), lost.since)).collect();
     }
 
-    /// The entries of apps are not redacted yet.
+    /// Reads a scheduler's state from its stored entries. The entries of apps are not redacted yet.
     fn stored(
         &mut self,
         name: &str,
@@ -210,7 +213,8 @@ impl Export {
             let stored = export::stored_settings(&entries, record.term().number);
             let config = stored.unwrap_or_else(|| {
                 export::forget_missing_volumes(&mut entries);
-                (self.gaps).insert(Gap::SchedulerSettings(framework.name.clone()));
+                self.gaps
+                    .insert(Gap::SchedulerSettings(framework.name.clone()));
                 default_settings(framework)
             });
             return Ok(Some(apps(config, entries)));
@@ -253,7 +257,8 @@ impl Export {
         viewer: &dyn Viewer,
     ) -> Scheduler {
         if default_size.is_none() {
-            (self.gaps).insert(Gap::SchedulerSettings(framework.name.clone()));
+            self.gaps
+                .insert(Gap::SchedulerSettings(framework.name.clone()));
         }
         let mut jobs = Vec::new();
         for status in all.jobs() {
@@ -284,8 +289,8 @@ impl Export {
         Ok(())
     }
 
-    /// Adds the secrets that the reader may list or use, and those that visible apps name. `why`
-    /// tells about the latter whether they exist.
+    /// Adds the secrets that the reader may list or use, and those that visible apps refer to.
+    /// `tepui why` already reveals whether the latter exist.
     fn add_secrets(
         &mut self,
         secrets: &BTreeMap<String, Secret>,
@@ -293,7 +298,9 @@ impl Export {
     ) -> Result<(), DecodeError> {
         let may_see = |name: &str| {
             let actions = [Action::ViewSecrets, Action::UseSecrets];
-            (actions.into_iter()).any(|action| viewer.may(action, &Object::secret(name)))
+            actions
+                .into_iter()
+                .any(|action| viewer.may(action, &Object::secret(name)))
         };
         let mut named: BTreeSet<String> = BTreeSet::new();
         if !secrets.keys().all(|name| may_see(name)) {
@@ -324,7 +331,8 @@ fn apps(mut config: Config, entries: Entries) -> Scheduler {
     Scheduler::Apps(Arc::new(Apps::new(config, entries)))
 }
 
-/// A scheduler subscribes with its own role first, and adds those of groups later.
+/// Guesses the settings of a scheduler that has stored none. Its own role is the framework's first
+/// one, because group roles are added later.
 fn default_settings(framework: &FrameworkInfo) -> Config {
     let role = framework.roles.first().cloned().unwrap_or_else(Role::any);
     Config {
@@ -339,7 +347,7 @@ fn default_settings(framework: &FrameworkInfo) -> Config {
     }
 }
 
-/// Without the texts that only the framework's author has chosen.
+/// Returns a framework's description without the free-form strings that its author chose.
 fn bare(framework: &FrameworkInfo) -> FrameworkInfo {
     FrameworkInfo {
         webui_url: None,
@@ -391,7 +399,7 @@ fn task(part: &TaskPart) -> Task {
 /// A job with only what decides where and when it runs. Its command is `program`.
 #[must_use]
 pub fn without_program(job: &Job) -> Job {
-    // No `..` here: a new field must be kept, or be known not to matter.
+    // No `..` here, so that adding a field forces a decision on whether to export it.
     let Job {
         name,
         trigger,

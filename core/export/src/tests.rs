@@ -8,7 +8,7 @@ use tepui_schema::Tracer;
 
 #[test]
 fn the_schema_only_grows() {
-    // The order of agents is stored as its name, so each text must be one.
+    // The order of agents is stored by name, so the tracer's sample strings must be a valid name.
     let mut tracer = Tracer::json("random");
     tracer.trace::<Export>("export");
     let schema = tracer.schema(Some(wire::VERSION));

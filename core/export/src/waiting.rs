@@ -1,5 +1,5 @@
-//! Sums up the work that waits for room. Once it is only load, nothing else shows that it would
-//! take the room that a change frees.
+//! Sums up the work that waits for resources. Once that work is anonymous load, nothing else shows
+//! that it would take the capacity that a change frees.
 
 use crate::{Export, Framework};
 use alloc::sync::Arc;
@@ -25,8 +25,8 @@ impl Export {
         }
     }
 
-    /// Another framework shows only that it wants offers. It counts with one further task like its
-    /// largest, of at least 1 CPU and 128 MiB.
+    /// Adds an estimate for a third-party framework, of which it is only known that it wants
+    /// offers: one more task like its largest, of at least 1 CPU and 128 MiB.
     pub(crate) fn add_waiting_framework(&mut self, part: &FrameworkPart) {
         let mut roles = part.info.roles.iter();
         if !part.connected || roles.all(|role| part.suppressed.contains(role)) {
@@ -44,7 +44,8 @@ impl Export {
         self.add_waiting(&needs, 1);
     }
 
-    /// The successors of the tasks that `tepui rebalance` or `tepui drain --start-first` moves.
+    /// Adds the replacements of the tasks that `tepui rebalance` or `tepui drain --start-first` is
+    /// moving.
     pub(crate) fn add_waiting_moves(&mut self, record: &SchedulerRecord, part: &FrameworkPart) {
         let entry = |key: &str| record.entries().get(key).map(|value| &*value.0);
         let moving = export::stored_moves(entry, record.term().number);

@@ -15,13 +15,17 @@ pub fn is_job(definition: &Value) -> bool {
     definition.get("id").is_none() && definition.get("name").is_some()
 }
 
-/// The definitions in a document. It may be a single one, a list, or an answer of `GET /v2/apps`.
+/// Returns the definitions in a document, which may be a single one, a list, or a response of `GET
+/// /v2/apps`.
 #[must_use]
 pub fn definitions(document: &Value) -> &[Value] {
     let mut inner = document;
     // A group without an id would be the root, and would remove all other apps.
     if document.get("id").is_none() && document.get("groups").is_none() {
-        inner = (document.get("apps").or(document.get("app"))).unwrap_or(document);
+        inner = document
+            .get("apps")
+            .or(document.get("app"))
+            .unwrap_or(document);
     }
     match inner {
         Value::Array(items) => items,
@@ -81,7 +85,7 @@ pub fn job(definition: &Value, now: Wall) -> Result<(Job, Vec<String>), chronos:
     Ok((job, hints.into_list()))
 }
 
-/// Reads a job as a scheduler would whose flags give this `size`, or one without such flags.
+/// Reads a job with the default resources `size`, or with the built-in defaults if that is `None`.
 ///
 /// # Errors
 /// The first invalid field.

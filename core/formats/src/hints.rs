@@ -1,4 +1,4 @@
-//! Hints: sentences about a definition that is accepted, but will not do what it says.
+//! Hints: warnings about a definition that is accepted, but will not behave as written.
 
 use alloc::format;
 use alloc::string::String;
@@ -6,10 +6,10 @@ use alloc::vec::Vec;
 use core::fmt::Display;
 use tepui_workload::{Container, ContainerKind};
 
-/// The most hints for one request.
+/// The maximum number of hints for one request.
 const HINTS_MAX: usize = 100;
 
-/// A longer hint is cut.
+/// Longer hints are truncated.
 const HINT_CHARS_MAX: usize = 500;
 
 /// The hints for one request or file, each at most once.
@@ -20,7 +20,7 @@ pub struct Hints {
 }
 
 impl Hints {
-    /// `text` begins with the name of the app, group or job, and a colon.
+    /// Adds a hint. `text` must start with the name of the app, group or job, and a colon.
     pub fn add(&mut self, text: &str) {
         let text = printable(text);
         if self.all.len() < HINTS_MAX && !self.all.contains(&text) {
@@ -35,7 +35,8 @@ impl Hints {
         self.obstacle.get_or_insert_with(|| printable(&text));
     }
 
-    /// Adds what every agent will refuse in a container. The rules are the agents' own.
+    /// Adds a hint for each part of a container that every agent will reject, using the agents' own
+    /// rules.
     pub(crate) fn add_of_container(
         &mut self,
         owner: impl Display,

@@ -24,14 +24,15 @@ pub struct TaskIdParts<'a> {
 }
 
 impl<'a> TaskIdParts<'a> {
-    /// Whether a scheduler of apps could have made `id`: an app's name and a whole UUID.
+    /// Whether an app scheduler could have generated `id`: an app's name and a complete UUID.
     #[must_use]
     pub fn is_of_app(id: &str) -> bool {
         const UUID_LENGTH: usize = 36;
         TaskIdParts::parse(id).is_some_and(|parts| parts.uuid.len() == UUID_LENGTH)
     }
 
-    /// `None` if the id has no dot. Tasks of other frameworks can have ids of the same form.
+    /// Splits a task id. Returns `None` if it has no dot. Tasks of other frameworks can have ids of
+    /// the same form.
     #[must_use]
     pub fn parse(task_id: &'a str) -> Option<TaskIdParts<'a>> {
         // The id of an app may contain dots too, so search for the instance from the end.

@@ -3,26 +3,26 @@
 //! [`Jobs`] implements [`tepui_core::scheduler::replicated::Replicated`]. Users send it
 //! [`Request`]s, and read a [`JobStatus`] for each [`Job`].
 //!
-//! # Promises
+//! # Guarantees
 //! The *window* of a scheduled time lasts from that time until the job's epsilon and 5 s have
-//! passed.
+//! passed. A scheduled time is *spent* once it has been run, missed or skipped.
 //!
 //! 1. Never early: no run starts before its scheduled time, by the leader's clock.
 //! 2. Never missed: a scheduled time starts within its window, if for 10 s of it the scheduler has
-//!    a master, an agent has room, and no earlier run of the job is going.
-//! 3. Never doubled: a run gets another attempt only after the last one has surely ended.
+//!    a master, an agent has capacity, and no earlier run of the job is in progress.
+//! 3. Never doubled: a run gets another attempt only after the last one has definitely ended.
 //! 4. Never overlapping: unless a job is `concurrent`, one of its tasks runs at a time.
 //! 5. Never silent: each scheduled time ends in exactly one stored [`Outcome`].
 //! 6. Never lost: an accepted job is stored, and only scheduled times count against `Rn`.
-//! 7. Never forgotten: which parents have succeeded is stored, and each round starts a child once.
+//! 7. Never forgotten: the parents' successes are stored, and each round starts a child once.
 //! 8. Zones: scheduled times follow the bundled zone rules, not the host's.
 //!
-//! They rest on one rule: a scheduled time is spent, its run is opened, and each launch is recorded
-//! in the job's stored state before the launch is sent. [`OnLost::Retry`] gives up 3 and 4. A
-//! teardown of the framework gives up 4 for tasks on agents that are cut off at that time.
+//! They depend on one rule: a scheduled time is spent, its run is opened, and each launch is
+//! recorded in the job's stored state before the launch is sent. [`OnLost::Retry`] gives up 3
+//! and 4. A teardown of the framework gives up 4 for tasks on agents that are cut off at that time.
 //!
 //! # Map
-//! - `api`: definitions, requests, and what can be read.
+//! - `api`: definitions, requests, and read-only views.
 //! - `schedule`: ISO 8601 repeats, cron lines and zones.
 //! - `scheduler`: the state machine.
 #![no_std]

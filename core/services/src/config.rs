@@ -9,41 +9,44 @@ use tepui_core::model::FrameworkInfo;
 use tepui_core::resources::Role;
 use tepui_workload::DefaultUser;
 
-/// The settings. Marathon's names for them are given in brackets.
+/// The scheduler's settings. Marathon's name for each is given in parentheses.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Config {
-    /// The framework's role (`mesos_role`). Persistent volumes need another one than `*`.
+    /// The framework's role (`mesos_role`). Persistent volumes require a role other than `*`.
     pub role: Role,
     /// The framework's principal, which owns its reservations.
     pub principal: Option<String>,
-    /// For apps that name none (`default_accepted_resource_roles`). Empty accepts all.
+    /// The default for apps without `acceptedResourceRoles` (`default_accepted_resource_roles`).
+    /// Empty accepts all roles.
     pub accepted_roles: Vec<Role>,
-    /// From where service ports are assigned (`local_port_min`, `local_port_max`).
+    /// The range from which service ports are assigned (`local_port_min`, `local_port_max`).
     pub service_ports: RangeInclusive<u16>,
-    /// Put before the names of `HOST` and the `PORT` variables (`env_vars_prefix`).
+    /// A prefix for the `HOST` and `PORT` environment variables (`env_vars_prefix`).
     pub env_prefix: String,
-    /// For how long a running task with ports is shown as `TASK_KILLING` before it receives a
-    /// signal, so that load balancers stop sending requests to it. With registered load balancers,
-    /// the time begins when they have confirmed that.
+    /// How long a running task with ports is shown as `TASK_KILLING` before it receives a signal,
+    /// so that load balancers stop sending requests to it. With registered load balancers, the time
+    /// starts when all have confirmed the removal.
     pub drain: Duration,
-    /// A task that replaces another one serves only after it has run for this long. With health
-    /// checks, this holds only for apps with a [`crate::Rollout`]. Zero disables the wait.
+    /// A task that replaces another one counts as ready only after it has run for this long. For
+    /// apps with health checks, this applies only if they have a [`crate::Rollout`]. Zero disables
+    /// the wait.
     pub min_uptime: Duration,
     /// A task that is not running after this time is replaced (`task_launch_timeout`).
     pub launch_timeout: Duration,
-    /// A reservation that was never seen is given up after this time (`task_reservation_timeout`).
+    /// A requested reservation that does not appear within this time is abandoned
+    /// (`task_reservation_timeout`).
     pub reservation_timeout: Duration,
     /// How many versions of each app, and of the groups, are kept (`zk_max_versions`).
     pub versions_max: usize,
     /// How many deployments may run at once (`max_running_deployments`).
     pub deployments_max: usize,
-    /// For apps that name no user (`mesos_user`).
+    /// The user for apps that specify none (`mesos_user`).
     pub user: DefaultUser,
-    /// For how long the volumes of a removed app can be taken back. Zero destroys them at once.
+    /// How long the volumes of a removed app can be undeleted. Zero destroys them immediately.
     #[serde(default)]
     pub keep_volumes: Duration,
-    /// The framework as it subscribes, to which the roles of groups are added. Without it, every
-    /// app uses the offers of every role.
+    /// The framework info of the subscription, to which the roles of groups are added. If `None`,
+    /// every app uses the offers of every role.
     #[serde(default)]
     pub framework: Option<FrameworkInfo>,
     /// Whether new top-level groups enforce their roles (`new_group_enforce_role`).
@@ -54,16 +57,16 @@ pub struct Config {
     pub reclaim: Reclaim,
 }
 
-/// For which apps kept volumes are deleted early, once the app has waited for their disk space.
+/// Which apps may cause kept volumes to be deleted early, after waiting for their disk space.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reclaim {
     /// Like `ByPermission`, but also for an app whose authors are not recorded. This is for
     /// insecure clusters, in which every caller may wipe every volume.
     #[default]
     Always,
-    /// For an app whose authors have the permission to wipe those volumes.
+    /// Only apps whose authors have the permission to wipe those volumes.
     ByPermission,
-    /// For none.
+    /// Kept volumes are never deleted early.
     Never,
 }
 

@@ -11,25 +11,25 @@ use tepui_core::scheduler::replicated::Entries;
 pub const ABSENT: &str = "absent:";
 /// The listed versions of an app; the last one is current.
 pub const APP: &str = "app:";
-/// The permissions of those who have made an app what it is.
+/// The permissions of the callers who last defined or scaled an app.
 pub const AUTHORS: &str = "authors:";
 /// A registered load balancer. The value is empty.
 pub const BALANCER: &str = "balancer:";
-/// Whether a deployment is paused or a return, and its promoted apps.
-pub const BRAKES: &str = "brakes:";
+/// Whether a deployment is paused or is a rollback, and which of its apps were promoted.
+pub const ROLLOUT_STATE: &str = "brakes:";
 /// All callback URLs.
 pub const CALLBACKS: &str = "callbacks";
 /// The agents that have a copy of a volume, because they are clones of its host.
 pub const COPIES: &str = "copies:";
 /// One version of an app.
 pub const DEFINITION: &str = "definition:";
-/// An order to delete the volumes of one instance.
+/// A decision to delete the volumes of one instance.
 pub const DELETION: &str = "deletion:";
 /// The plan of a deployment.
 pub const DEPLOYMENT: &str = "deployment:";
 /// A group.
 pub const GROUP: &str = "group:";
-/// The persistent volumes of one instance that belong to no app for a while.
+/// The persistent volumes of one instance, while they are not attached to an app.
 pub const KEPT: &str = "kept:";
 /// The persistent volumes of one instance.
 pub const RESERVATION: &str = "reservation:";
@@ -53,7 +53,7 @@ pub const STEP: &str = "step:";
 pub const STRAY: &str = "stray:";
 /// A task. It is written before the task is launched.
 pub const TASK: &str = "task:";
-/// An agent on which an upgrade of an app on every agent has left no task.
+/// An agent that has no task of an every-agent app, because a rolling update is replacing it.
 pub const VACANCY: &str = "vacancy:";
 
 /// The key of `id`.

@@ -2,31 +2,31 @@
 //!
 //! # Map
 //!
-//! - `definition`: apps, groups and versions, and the rules for valid ones.
-//! - `api`: [`Request`]s, [`Answer`]s, [`Output`]s, and what can be read.
-//! - `catalog`: the wanted state and its history. A change is applied as a whole or not at all.
-//! - `deployments`: the steps that lead to a new wanted state, and the locks on their apps.
-//! - `service`: the tasks of one app. After every change it compares them with the app's definition
-//!   and decides what to launch and to kill. It keeps no progress of its own, so a new leader
-//!   continues an upgrade from the stored tasks alone.
-//! - `scheduler`: [`Services`], which passes requests, events and timeouts to these parts. Its
-//!   module `data` decides when a volume is deleted, and when an app must wait for its data.
-//! - [`export`]: the stored entries without secrets, for tools that predict.
+//! - `definition`: apps, groups and versions, and their validation.
+//! - `api`: [`Request`]s, [`Answer`]s, [`Output`]s, and read-only views.
+//! - `catalog`: the desired state and its history. Changes are applied atomically.
+//! - `deployments`: the steps that lead to a new desired state, and the locks on their apps.
+//! - `service`: the tasks of one app. After every change it *converges*: it compares the tasks with
+//!   the app's definition, and decides what to launch and kill. It stores no progress, so a new
+//!   leader continues a rolling update from the stored tasks alone.
+//! - `scheduler`: [`Services`], which passes requests, events and timeouts to these modules. Its
+//!   `data` module decides when a volume is deleted, and when an app must wait for its data.
+//! - [`export`]: the stored entries without secrets, for prediction tools.
 //! - [`placement`]: what the tasks of an app need and where they may run, for the same tools.
 //!
-//! A pod is an [`App`] with a [`Pod`], and each of its instances is one [`Task`]. Only the launch,
-//! the statuses and the kills have its containers as tasks of their own.
+//! A pod is an [`App`] with a [`Pod`], and each of its instances is one [`Task`]. Its containers
+//! are separate Mesos tasks only in launches, statuses and kills.
 //!
 //! # Where it differs from Marathon
 //!
-//! - Labels, dependencies, readiness checks and the rules for upgrades, backoff and kills change
-//!   without a restart.
-//! - Tasks with the wanted definition are kept, whichever version launched them. So a rollback
-//!   never kills the tasks that it returns to.
+//! - Labels, dependencies, readiness checks, the upgrade strategy and the settings for backoff and
+//!   kills change without a restart.
+//! - Tasks with the desired definition are kept, whichever version launched them. So a rollback
+//!   never kills tasks of the version that it restores.
 //! - A task is shown as `TASK_KILLING` for [`Config::drain`] before it receives a signal.
 //! - A task is killed at its `maxConsecutiveFailures`-th failed check, not at the next one.
 //! - Health is stored, so load balancers keep their backends during a failover.
-//! - A forced change does not approve an upgrade that is paused or waits for its promotion.
+//! - A forced change does not approve a rolling update that is paused or waits for its promotion.
 //! - Tasks that fail together count as one failure for the backoff.
 #![no_std]
 
@@ -55,7 +55,7 @@ use tepui_core::wire::DecodeError;
 /// The writes, calls and outputs of one step.
 type Writes = tepui_core::scheduler::replicated::Step<Output>;
 
-/// The error for a stored entry that has an invalid key, or that is referred to and missing.
+/// The error for a stored entry that has an invalid key, or that is referenced but missing.
 fn corrupt(name: &str) -> DecodeError {
     DecodeError::Malformed {
         expected: "state of the service scheduler",

@@ -1,5 +1,5 @@
-//! What the scheduler would go by when it places and replaces the tasks of an app. Tools that
-//! predict get this from [`crate::Services::placement`], and never read a definition for it.
+//! The inputs from which the scheduler places and replaces an app's tasks. Prediction tools get
+//! them from [`crate::Services::placement`], and never derive them from a definition.
 
 use crate::Config;
 use crate::api::Task;
@@ -22,11 +22,11 @@ pub struct AppPlacement {
     /// The constraints, with the [counted](Instance::is_counted) instances. For an app with
     /// volumes, it counts the reservations instead.
     pub census: Census,
-    /// The number of instances, also if autoscaling has chosen it.
+    /// The desired number of instances, after autoscaling.
     pub wanted: usize,
-    /// How many new instances must serve before old ones make room for the others.
+    /// How many new instances must be ready before the remaining old ones are replaced.
     pub canaries: usize,
-    /// In the order in which they are killed.
+    /// The current instances, in the order in which they would be killed.
     pub instances: Vec<Instance>,
     /// The tasks that are being killed.
     pub ending: Vec<Arc<Task>>,
@@ -34,29 +34,29 @@ pub struct AppPlacement {
     pub idle: Vec<Reservation>,
     /// What must be reserved beside the old tasks before any of them is killed.
     pub additions: Vec<(Reservation, Needs)>,
-    /// Whether an upgrade is open, or the app waits for its step of a deployment.
+    /// Whether a rolling update is in progress, or the app waits for its deployment step.
     pub is_changing: bool,
-    /// Whether [`AppPlacement::definition`] is the previous version, because an upgrade waits for a
-    /// person.
+    /// Whether [`AppPlacement::definition`] is the previous version, because a rolling update waits
+    /// for a person.
     pub is_held: bool,
     /// If its deployment is paused: the number of instances beyond which none is launched.
     pub paused_at: Option<usize>,
     /// Why no task starts until a person chooses the app's data.
     pub why_no_data: Option<String>,
-    /// Whether it waits for the search after a rescue, which may find such data.
+    /// Whether the app waits for the search for volumes after a rescue of the masters.
     pub is_searching: bool,
     /// Whether kept volumes may be deleted if the app waits for their disk space.
     pub may_reclaim: bool,
 }
 
-/// Whether further tasks of a version would work, as far as its tasks have shown.
+/// Whether new tasks of a version would work, judging by its tasks so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reliability {
-    /// None has failed lately, or none has run.
+    /// No task has failed recently, or none has run yet.
     Works,
-    /// Some crash or fail their checks, and others may not.
+    /// Some tasks crash or fail their checks, but others may work.
     Mixed,
-    /// All crash, or fail their checks.
+    /// All tasks crash or fail their checks.
     Fails,
 }
 
@@ -80,19 +80,19 @@ pub struct Reservation {
     pub agent: Arc<Agent>,
 }
 
-/// How many tasks an app has while its tasks are replaced.
+/// The limits on an app's number of tasks during a rolling update.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct UpgradeLimits {
-    /// An old task that serves is killed only while more than this many serve.
+    /// A ready old task is killed only while more than this many tasks are ready.
     pub min_healthy: usize,
     /// A task is launched only while fewer than this many exist.
     pub capacity: usize,
-    /// Whether one more task may exist if nothing could move otherwise.
+    /// Whether one more task may exist if no task could be replaced otherwise.
     pub allows_one_more: bool,
 }
 
-/// What a task of an app needs under a scheduler with the default flags. Each of its service ports
-/// counts as chosen by its author. This is for a tool that has only the definition.
+/// Returns what a task of an app needs under a scheduler with default flags, for tools that have
+/// only the definition. All service ports are treated as chosen by the user.
 #[must_use]
 pub fn needs_by_default(app: &Arc<App>) -> Needs {
     let definition = Definition {
@@ -115,9 +115,10 @@ impl UpgradeLimits {
             capacity: app.upgrade.capacity(wanted),
             allows_one_more: false,
         };
+        // With equal limits, no task could be either killed or launched.
         if limits.min_healthy == limits.capacity {
             if app.is_resident() {
-                // One more task would need one more volume.
+                // An extra task would need an extra volume, so allow one task to be down instead.
                 limits.min_healthy = limits.min_healthy.saturating_sub(1);
             } else {
                 limits.allows_one_more = true;

@@ -10,7 +10,7 @@ use tepui_core::resources::Attributes;
 /// An agent, as its offers describe it. It is small enough to be stored with each instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Agent {
-    /// Changes when the agent registers as a new one.
+    /// The agent's id. It changes when the agent registers as a new one.
     pub id: AgentId,
     /// The name by which clients reach the agent's tasks.
     pub hostname: String,

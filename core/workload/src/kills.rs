@@ -1,4 +1,4 @@
-//! Repeats kills, because a kill may be lost with its connection or its master.
+//! Retries kills, because a kill can be lost when its connection or its master fails.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -25,7 +25,8 @@ pub struct Kills {
 }
 
 impl Kills {
-    /// Kills a task from `at` on. Does nothing if the task is listed already.
+    /// Schedules the kill of a task for `at`, with retries. Does nothing if the task is already
+    /// listed.
     pub fn add(&mut self, task_id: TaskId, agent_id: Option<AgentId>, at: Time) {
         if !self.tasks.contains_key(&task_id) {
             self.timers.set(task_id.clone(), at);
@@ -104,7 +105,11 @@ impl Kills {
     /// When [`Self::settle`] must be called next.
     #[must_use]
     pub fn deadline(&self) -> Option<Time> {
-        self.timers.next().filter(|_| self.subscribed)
+        if self.subscribed {
+            self.timers.next()
+        } else {
+            None
+        }
     }
 }
 

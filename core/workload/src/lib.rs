@@ -50,7 +50,7 @@ pub use definition::{
 pub use kills::Kills;
 pub use messages::{check_result, ip_addresses, with_roles};
 pub use pool::{
-    Demand, Fit, GROUP_PATIENCE, Needs, OfferedReservation, OfferedVolume, Placement, Pool,
+    Demand, Fit, GROUP_BY_TIMEOUT, Needs, OfferedReservation, OfferedVolume, Placement, Pool,
     is_maintenance_due, reservation_key,
 };
 pub use why::{Explanation, FunnelRow, Reason, UnusedOffer, Waiting};

@@ -1,7 +1,7 @@
-//! One cause each.
+//! One test for each cause of a shortfall.
 
 use super::*;
-use crate::{Cause, Doubt, Shortfall};
+use crate::{Cause, Shortfall, Uncertainty};
 use alloc::format;
 use core::time::Duration;
 use tepui_core::master::leading::RateLimit;
@@ -83,7 +83,10 @@ fn an_instance_returns_only_to_its_idle_volume() {
     cluster.deploy(&scale("/pg", 0));
     let mut export = cluster.export();
     assert_eq!(predict(&export, &scale("/pg", 2)), Verdict::Fits);
-    (export.operator.marks).insert(agent_id(agent), AgentMark::default());
+    export
+        .operator
+        .marks
+        .insert(agent_id(agent), AgentMark::default());
     assert_eq!(shortfall(predict(&export, &scale("/pg", 1))).why, waits);
 }
 
@@ -129,10 +132,14 @@ fn a_missing_secret_stops_an_app_unless_it_may_be_hidden() {
     web.secrets.sources.insert("key".into(), "/key".into());
     web.secrets.variables.insert("KEY".into(), "key".into());
     let change = put(&[web]);
-    assert!((shortfall(predict(&export, &change)).why).starts_with("It waits for the secret"));
+    assert!(
+        shortfall(predict(&export, &change))
+            .why
+            .starts_with("It waits for the secret")
+    );
     export.gaps.insert(Gap::HiddenSecrets);
-    let doubt = Doubt::Gap(Gap::HiddenSecrets);
-    assert_eq!(predict(&export, &change), Verdict::CannotTell(doubt));
+    let uncertainty = Uncertainty::Gap(Gap::HiddenSecrets);
+    assert_eq!(predict(&export, &change), Verdict::CannotTell(uncertainty));
 }
 
 #[test]
@@ -151,7 +158,7 @@ fn there_is_no_verdict_if_hidden_load_may_take_the_room() {
     let lost = export.agents.get_mut(&agent_id(agent)).expect("exists");
     lost.load = load.allocated_to(&role());
     let verdict = predict_outage(&export, agent, Outage::Loss);
-    assert_eq!(verdict, Verdict::CannotTell(Doubt::HiddenLoad));
+    assert_eq!(verdict, Verdict::CannotTell(Uncertainty::HiddenLoad));
 }
 
 #[test]
@@ -164,12 +171,12 @@ fn a_loss_in_a_large_cluster_takes_few_steps() {
     let export = cluster.export();
     let mut capacity = Capacity::of(&export).expect("whole");
     let lost = [agent_id(cluster.agent_of("/app0"))];
-    // One look at each agent for each app would be more.
+    // Checking each agent once for each app would exceed this budget.
     capacity.set_steps(2_000);
     assert_eq!(capacity.outage(&lost, Outage::Loss), Verdict::Fits);
     capacity.set_steps(10);
     let verdict = capacity.outage(&lost, Outage::Loss);
-    assert_eq!(verdict, Verdict::CannotTell(Doubt::TooLarge));
+    assert_eq!(verdict, Verdict::CannotTell(Uncertainty::TooLarge));
 }
 
 #[test]
@@ -190,7 +197,11 @@ fn an_upgrade_that_waits_for_its_promotion_starts_the_previous_version() {
     let export = cluster.export();
     let mut capacity = Capacity::of(&export).expect("whole");
     let scaled = capacity.predict(&framework_id(), &scale("/web", 4), true);
-    assert!((shortfall(scaled.expect("accepted").verdict).why).contains("2 needed"));
+    assert!(
+        shortfall(scaled.expect("accepted").verdict)
+            .why
+            .contains("2 needed")
+    );
     let lost = capacity.outage(&[agent_id(0), agent_id(1)], Outage::Loss);
     assert!(shortfall(lost).why.contains("2 needed"));
 }
@@ -208,14 +219,22 @@ fn a_loss_is_not_survived_if_the_masters_wait_for_an_hour() {
     let hour = Duration::from_secs(3600);
     assert_eq!(lose(&export, &[0, 1]), Verdict::Fits);
     export.settings.mass_failure_timeout = Some(hour);
-    assert!((shortfall(lose(&export, &[0, 1])).why).contains("--mass_failure_timeout"));
+    assert!(
+        shortfall(lose(&export, &[0, 1]))
+            .why
+            .contains("--mass_failure_timeout")
+    );
     assert_eq!(lose(&export, &[0]), Verdict::Fits);
     export.settings.mass_failure_timeout = None;
     export.settings.agent_removal_rate_limit = Some(RateLimit {
         permits: 1,
         per: hour,
     });
-    assert!((shortfall(lose(&export, &[0, 1])).why).contains("--agent_removal_rate_limit"));
+    assert!(
+        shortfall(lose(&export, &[0, 1]))
+            .why
+            .contains("--agent_removal_rate_limit")
+    );
     assert_eq!(lose(&export, &[0]), Verdict::Fits);
 }
 
@@ -224,7 +243,8 @@ fn a_job_must_keep_an_agent_that_is_large_enough() {
     let mut export = Cluster::new(&[2, 4]).export();
     let name = JobName::new("report").expect("valid");
     let mut job = Job::new(name, Trigger::Manual, "x");
-    (job.cpus, job.disk) = (Scalar::from_units(3), Scalar::from_units(1));
+    job.cpus = Scalar::from_units(3);
+    job.disk = Scalar::from_units(1);
     let mut cron = export.frameworks[0].clone();
     cron.scheduler = Some(Scheduler::Jobs(Jobs {
         definitions: Vec::from([job]),
@@ -257,7 +277,7 @@ fn a_network_without_tasks_may_not_exist() {
     let verdict = predict(&cluster.export(), &in_network("/a"));
     assert!(matches!(
         verdict,
-        Verdict::CannotTell(Doubt::UnusedNetwork(..))
+        Verdict::CannotTell(Uncertainty::UnusedNetwork(..))
     ));
     cluster.deploy(&in_network("/a"));
     assert_eq!(predict(&cluster.export(), &in_network("/b")), Verdict::Fits);
@@ -271,7 +291,10 @@ fn an_app_on_every_agent_cannot_be_upgraded_on_a_deactivated_one() {
         ..app("/daemon", 1, 1.0)
     }]));
     let mut export = cluster.export();
-    (export.operator.marks).insert(agent_id(1), AgentMark::default());
+    export
+        .operator
+        .marks
+        .insert(agent_id(1), AgentMark::default());
     let short = shortfall(predict(&export, &Change::Restart(path("/daemon"))));
     assert!(short.why.starts_with("Its instance on host1 would end"));
 }

@@ -1,30 +1,32 @@
 //! Names of images, such as `nginx`, `ghcr.io/owner/tool:1.2` or `127.0.0.1:5000/a@sha256:...`.
 
+use crate::Error;
 use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::string::String;
 
 const LENGTH_MAX: usize = 1_024;
 
-/// Adds the default tag. The engine checks the name itself, except that it must not change the
-/// path of the requests in which it appears.
+/// Validates an image name, and adds the default tag. The engine does the full validation; this
+/// only ensures that the name cannot change the path of a request to it.
 ///
 /// # Errors
 /// If the name is too long, or has a character or a part that could change such a path.
-pub fn full_image_name(name: &str) -> Result<String, String> {
+pub fn full_image_name(name: &str) -> Result<String, Error> {
     let valid = |c: char| c.is_ascii_alphanumeric() || "._-/:@".contains(c);
     let is_path = name
         .split('/')
         .all(|part| part.starts_with(|c: char| c.is_ascii_alphanumeric()));
     if name.len() > LENGTH_MAX || !name.chars().all(valid) || !is_path {
         let start: String = name.chars().take(100).collect();
-        return Err(format!("invalid image name '{}'", start.escape_debug()));
+        return Err(Error::InvalidImageName { start });
     }
     let last = name.rsplit('/').next().unwrap_or(name);
-    // Without a tag, the engine would pull all of them.
-    Ok(match last.contains([':', '@']) {
-        true => name.to_owned(),
-        false => format!("{name}:latest"),
+    // Without a tag, the engine would pull all tags.
+    Ok(if last.contains([':', '@']) {
+        name.to_owned()
+    } else {
+        format!("{name}:latest")
     })
 }
 

@@ -6,21 +6,27 @@
 
 extern crate alloc;
 
+mod error;
 mod image;
 mod network;
 mod parameter;
 
+pub use error::Error;
 pub use image::full_image_name;
 pub use network::{NETWORK_PARAMETERS, ONE_NETWORK, check_network};
 pub use parameter::Parameter;
 
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-/// Why no agent starts a container with this image and these parameters, whatever its flags.
+/// Returns the reasons why every agent would reject a container with this image and these
+/// parameters, regardless of its flags.
 #[must_use]
 pub fn obstacles(image: &str, parameters: &[(String, String)], maps_ports: bool) -> Vec<String> {
-    let mut obstacles = Vec::from_iter(full_image_name(image).err());
+    let mut obstacles = Vec::new();
+    if let Err(error) = full_image_name(image) {
+        obstacles.push(error.to_string());
+    }
     let is_network = |key: &str| NETWORK_PARAMETERS.contains(&key);
     if parameters.iter().filter(|(key, _)| is_network(key)).count() > 1 {
         obstacles.push(String::from(ONE_NETWORK));
@@ -29,9 +35,9 @@ pub fn obstacles(image: &str, parameters: &[(String, String)], maps_ports: bool)
         if is_network(key)
             && let Err(why) = check_network(value, maps_ports)
         {
-            obstacles.push(parameter::not_allowed(key, value, &why));
+            obstacles.push(parameter::not_allowed(key, value, why.to_string()).to_string());
         } else if let Err(why) = Parameter::parse(key, value, None) {
-            obstacles.push(why);
+            obstacles.push(why.to_string());
         }
     }
     obstacles

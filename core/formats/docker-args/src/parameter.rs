@@ -1,13 +1,14 @@
 //! Arbitrary arguments of `docker run`, which a task can request as `parameters`.
 //!
-//! Mesos passes them all on, so that any framework can become root on the host. Here, those that
-//! are safe have their effect, and all others are refused.
+//! Mesos passes all of them on, so any framework can become root on the host. Tepui applies those
+//! that are safe, and rejects all others.
 
+use crate::Error;
 use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::string::String;
 
-/// Why others are refused, as far as there is another way.
+/// Rejected parameters that have an alternative, each with that advice.
 const REFUSED: [(&[&str], &str); 4] = [
     (
         &[
@@ -84,12 +85,13 @@ pub enum Parameter<'a> {
     },
     User(&'a str),
     Workdir(&'a str),
-    /// It is accepted, and changes nothing. The network is chosen separately.
+    /// The parameter is accepted, but changes nothing. The network is chosen separately.
     NoEffect,
 }
 
 impl<'a> Parameter<'a> {
-    /// `processes_max` is the agent's limit, which a parameter can only lower.
+    /// Parses and checks one parameter. `processes_max` is the agent's process limit, which a
+    /// parameter can only lower.
     ///
     /// # Errors
     /// If the parameter is unknown or unsafe, or its value is invalid.
@@ -97,8 +99,8 @@ impl<'a> Parameter<'a> {
         key: &str,
         value: &'a str,
         processes_max: Option<u32>,
-    ) -> Result<Parameter<'a>, String> {
-        parse(key, value, processes_max).map_err(|reason| not_allowed(key, value, &reason))
+    ) -> Result<Parameter<'a>, Error> {
+        parse(key, value, processes_max).map_err(|reason| not_allowed(key, value, reason))
     }
 }
 
@@ -118,7 +120,7 @@ fn parse<'a>(
         "env" | "e" => environment(value)?,
         // An exposed port is only a description: it is not published.
         "expose" => Parameter::NoEffect,
-        // This gives no more than `user`, which can name any group.
+        // This grants no more than `user`, which can specify any group.
         "group-add" => Parameter::GroupAdd(value),
         "hostname" => Parameter::Hostname(value),
         "init" => Parameter::Init(boolean(value)?),
@@ -152,8 +154,8 @@ fn parse<'a>(
             let (path, options) = value.split_once(':').unwrap_or((value, ""));
             Parameter::Tmpfs { path, options }
         }
-        // The engine sends the output of a terminal without frames. Its client would buffer a line
-        // of any length, and take some bytes for the header of a frame.
+        // The engine sends a terminal's output without framing. The agent's client would buffer
+        // lines of any length, and mistake some bytes for frame headers.
         "tty" => only_false(
             value,
             "for a terminal, use 'tty_info' in a container of type MESOS",
@@ -165,11 +167,12 @@ fn parse<'a>(
     })
 }
 
-pub(crate) fn not_allowed(key: &str, value: &str, reason: &str) -> String {
-    let key = key.escape_debug();
-    let value = value.escape_debug();
-    // Recordings hide what is quoted after "parameter".
-    format!("the Docker parameter '{key}={value}' is not allowed: {reason}")
+pub(crate) fn not_allowed(key: &str, value: &str, reason: String) -> Error {
+    Error::ParameterNotAllowed {
+        key: key.to_owned(),
+        value: value.to_owned(),
+        reason,
+    }
 }
 
 fn refusal(key: &str) -> &'static str {
@@ -196,9 +199,10 @@ fn number(value: &str, least: i64, most: i64) -> Result<i64, String> {
 }
 
 fn only_false(value: &str, otherwise: &str) -> Result<Parameter<'static>, String> {
-    match boolean(value)? {
-        true => Err(String::from(otherwise)),
-        false => Ok(Parameter::NoEffect),
+    if boolean(value)? {
+        Err(String::from(otherwise))
+    } else {
+        Ok(Parameter::NoEffect)
     }
 }
 
@@ -229,7 +233,7 @@ fn environment(text: &str) -> Result<Parameter<'_>, String> {
 
 fn label(value: &str) -> Result<Parameter<'_>, String> {
     let (key, value) = value.split_once('=').unwrap_or((value, ""));
-    // They decide to which agent the container belongs.
+    // These labels determine which agent owns the container.
     if key.starts_with("tepui.") {
         return Err(String::from("these labels are the agent's"));
     }
@@ -241,7 +245,7 @@ fn log_option(value: &str) -> Result<Parameter<'_>, String> {
     if !LOG_OPTIONS.contains(&key) {
         return Err(format!("the options are {}", LOG_OPTIONS.join(", ")));
     }
-    // The log does not count for the task's `disk`.
+    // Limit the log's size, because it does not count against the task's `disk`.
     if key == "max-size" && !(1..=100 << 20).contains(&bytes(value)?) {
         return Err(String::from("max-size may be at most 100m"));
     }

@@ -17,7 +17,21 @@ pub enum Error {
     Invalid {
         /// The job.
         job: JobName,
-        /// Names the field, and what is wrong with it.
+        /// The field's name, and what is wrong with it.
         why: String,
+    },
+}
+
+/// Why a field cannot be read from the body of a request.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BodyError {
+    /// The body is not an object, or the field's value is invalid.
+    #[error("{0}")]
+    Invalid(String),
+    /// The body lacks the field.
+    #[error("'{key}' is missing")]
+    Missing {
+        /// The name of the field.
+        key: String,
     },
 }

@@ -1,4 +1,5 @@
-//! A job as Chronos shows it, with the fields of both versions. Posting it changes nothing.
+//! Writes a job as Chronos shows it, with the fields of both its versions. Posting the result back
+//! changes nothing.
 
 use alloc::borrow::ToOwned;
 use alloc::format;
@@ -44,7 +45,7 @@ pub fn after(after: After) -> &'static str {
 /// All keys of a job, without its status. `default_user` is shown for a job that names no user.
 #[must_use]
 pub fn definition(job: &Job, default_user: &str) -> Value {
-    // Without `..`, so that a new field does not compile until it is written.
+    // No `..` here, so that a new field does not compile until it is written.
     let Job {
         name,
         description,
@@ -66,7 +67,7 @@ pub fn definition(job: &Job, default_user: &str) -> Value {
         data_processing,
         trigger,
         after,
-        // In `task`.
+        // These fields are written by `task`.
         command: _,
         shell: _,
         arguments: _,
@@ -108,7 +109,8 @@ pub fn definition(job: &Job, default_user: &str) -> Value {
     shown
 }
 
-/// chronos-python does not send a job that has both the keys `schedule` and `parents`.
+/// Writes either `schedule` or `parents`, because chronos-python refuses to send a job that has
+/// both keys.
 fn add_trigger(shown: &mut Value, trigger: &Trigger, on: After) {
     match trigger {
         Trigger::Schedule(schedule) => {
@@ -125,8 +127,12 @@ fn add_trigger(shown: &mut Value, trigger: &Trigger, on: After) {
 
 /// The fields that describe the task of a run.
 fn task(job: &Job, default_user: &str) -> Value {
-    // An image has its own default. Posting another one back would replace it.
-    let has_image = (job.container.as_ref()).is_some_and(|own| own.image.is_some());
+    // An image has its own default user. Showing another one would override it when the job is
+    // posted back.
+    let has_image = job
+        .container
+        .as_ref()
+        .is_some_and(|own| own.image.is_some());
     let default_user = if has_image { "" } else { default_user };
     let mut shown = json!({
         "command": job.command,
@@ -151,7 +157,8 @@ fn task(job: &Job, default_user: &str) -> Value {
     shown
 }
 
-/// A job without secrets has none of these keys, because some clients fail on unknown ones.
+/// Writes the job's secrets. A job without secrets gets none of these keys, because some clients
+/// fail on unknown ones.
 fn add_secrets(shown: &mut Value, secrets: &Secrets) {
     let push = |list: &mut Value, entry| {
         if let Some(list) = list.as_array_mut() {
@@ -174,7 +181,8 @@ fn add_secrets(shown: &mut Value, secrets: &Secrets) {
     }
 }
 
-/// A whole number if possible: typed clients of Chronos read an integer.
+/// Writes a duration in seconds, as an integer if possible, because typed Chronos clients expect
+/// one.
 fn seconds(duration: Duration) -> Value {
     match duration.subsec_millis() {
         0 => json!(duration.as_secs()),
@@ -231,7 +239,7 @@ fn container(container: &Container, network: &Network) -> Value {
     shown
 }
 
-/// Jobs have no other volumes than paths of the host.
+/// Writes a volume. Jobs only have host path volumes.
 fn volume(volume: &Volume) -> Option<Value> {
     let VolumeSource::Host(path) = &volume.source else {
         return None;

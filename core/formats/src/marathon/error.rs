@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use core::fmt;
 use tepui_services::Problem;
 
-/// Further problems of a document are not reported.
+/// The maximum number of problems that are reported for one document.
 pub const PROBLEMS_MAX: usize = 100;
 
 /// The problems of one document. `Display` lists them for people.
@@ -23,7 +23,7 @@ pub enum Error {
 pub struct WrongType {
     /// As [`Problem::path`].
     pub path: String,
-    /// What the reader has expected.
+    /// What the reader expected.
     pub mismatch: Mismatch,
 }
 

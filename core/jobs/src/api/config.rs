@@ -1,11 +1,12 @@
-//! Settings that hold for all jobs.
+//! Settings that apply to all jobs.
 
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::resources::Scalar;
 use tepui_workload::DefaultUser;
 
-/// The settings of an instance. All instances of one scheduler should have the same.
+/// The settings of a scheduler instance. All instances of one scheduler should have the same
+/// settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Config {
     /// The time between two attempts, for jobs without [`crate::Job::retry_delay`].
@@ -17,25 +18,25 @@ pub struct Config {
     /// How many results are kept for all jobs together. With many jobs, each keeps its share of
     /// these, but at least 3.
     pub history_total: usize,
-    /// While the results of all jobs take more of the masters' store than this, a job that gets a
-    /// new result keeps only that one. Results cannot be rejected as requests can.
+    /// While the results of all jobs use more of the masters' store than this, a job that gets a
+    /// new result keeps only that one. Unlike requests, results cannot be rejected.
     pub history_bytes_max: u64,
     /// How many open runs one job may have: concurrent ones, and manual ones that wait.
     pub open_runs_max: usize,
     /// How many jobs may exist.
     pub jobs_max: usize,
-    /// For jobs that name no user.
+    /// The user for jobs that specify none.
     pub user: DefaultUser,
 }
 
-/// The resources of a job that names none. The API fills them in.
+/// The default resources of a job. The API fills them in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DefaultSize {
-    /// In cpus.
+    /// The number of CPUs.
     pub cpus: Scalar,
-    /// In MiB.
+    /// An amount in MiB.
     pub mem: Scalar,
-    /// In MiB.
+    /// An amount in MiB.
     pub disk: Scalar,
 }
 

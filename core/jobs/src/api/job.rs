@@ -15,7 +15,7 @@ use tepui_core::resources::Scalar;
 use tepui_core::wire;
 use tepui_workload::{Constraint, Container, ContainerKind, Fetch, Network, Operator, Secrets};
 
-/// A name of this length leaves room for the other parts of a task's id.
+/// The limit on a job's name, which leaves space for the other parts of a task's id.
 const NAME_BYTES_MAX: usize = 160;
 const PARENTS_MAX: usize = 1_000;
 const DEFINITION_BYTES_MAX: usize = 512 * 1024;
@@ -34,15 +34,16 @@ impl JobName {
     /// [`Error::Name`].
     pub fn new(text: &str) -> Result<JobName, Error> {
         let is_allowed = |c: char| c.is_alphanumeric() || "_-.# ".contains(c);
-        // Clients remove `.` and `..` from the path of a URL.
+        // Clients remove `.` and `..` from the path of a URL, so such a job could not be addressed.
         let is_usable = !matches!(text.trim(), "" | "." | "..");
-        match is_usable && text.len() <= NAME_BYTES_MAX && text.chars().all(is_allowed) {
-            true => Ok(JobName(Arc::from(text))),
-            false => Err(Error::Name(text.chars().take(64).collect())),
+        if is_usable && text.len() <= NAME_BYTES_MAX && text.chars().all(is_allowed) {
+            Ok(JobName(Arc::from(text)))
+        } else {
+            Err(Error::Name(text.chars().take(64).collect()))
         }
     }
 
-    /// The text.
+    /// The name as a string.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
@@ -75,7 +76,7 @@ impl fmt::Display for JobName {
     }
 }
 
-/// Names for a message. Of a long list, only the first ones are shown.
+/// Joins names for a message. A long list is truncated.
 pub(super) fn listed(names: &[JobName], separator: &str) -> String {
     const SHOWN_MAX: usize = 12;
     let shown: Vec<&str> = names.iter().take(SHOWN_MAX).map(JobName::as_str).collect();
@@ -88,11 +89,11 @@ pub(super) fn listed(names: &[JobName], separator: &str) -> String {
 /// What starts a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Trigger {
-    /// Its scheduled times.
+    /// The job runs at its scheduled times.
     Schedule(Schedule),
-    /// It starts once each time that all these jobs have ended as [`Job::after`] requires.
+    /// The job runs each time that all these jobs have finished as [`Job::after`] requires.
     Parents(BTreeSet<JobName>),
-    /// Only [`crate::Request::Run`].
+    /// The job runs only on a [`crate::Request::Run`].
     Manual,
 }
 
@@ -128,14 +129,14 @@ pub enum After {
     Success,
     /// A failure, after all retries.
     Failure,
-    /// Either.
+    /// A success or a failure.
     Any,
 }
 
 /// What happens to scheduled times that could not start within their windows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CatchUp {
-    /// They are recorded as missed or skipped.
+    /// Late scheduled times never run, and are recorded as missed or skipped.
     #[default]
     Never,
     /// The latest one runs late. The others are recorded.
@@ -150,18 +151,19 @@ pub enum OnLost {
     /// The job waits until the agent returns or is marked as gone, or the time limit has passed.
     #[default]
     Wait,
-    /// The attempt counts as failed, and a retry starts at once. The first one may still run.
+    /// The attempt counts as failed, and a retry starts immediately. The original task may still be
+    /// running.
     Retry,
 }
 
 /// The definition of a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Job {
-    /// Unique among all jobs.
+    /// The job's name, which is unique among all jobs.
     pub name: JobName,
-    /// What starts it.
+    /// What starts the job.
     pub trigger: Trigger,
-    /// Only used with parents.
+    /// Which results of its parents start the job. Unused without parents.
     pub after: After,
     /// A line for the shell, a program, or the URL of a program to download and run. If it is
     /// empty, the image's own command runs.
@@ -170,25 +172,25 @@ pub struct Job {
     pub shell: bool,
     /// The arguments of the program or of the image's entry point. A shell line has none.
     pub arguments: Vec<String>,
-    /// Variables. They cannot replace those that the scheduler sets.
+    /// Environment variables. They cannot override those that the scheduler sets.
     pub environment: Vec<(String, String)>,
     /// The user that runs the command; the framework's user if absent.
     pub user: Option<String>,
-    /// Files for the sandbox, as Chronos' older field lists them. Excludes `fetch`.
+    /// Files for the sandbox, in Chronos' older form. Cannot be combined with `fetch`.
     pub uris: Vec<String>,
     /// Files for the sandbox.
     pub fetch: Vec<Fetch>,
-    /// Persistent volumes are not supported.
+    /// The job's container. Persistent volumes are not supported.
     pub container: Option<Container>,
     /// The networks that the container joins.
     pub network: Network,
-    /// On which agents it may run.
+    /// Constraints on the agents on which the job may run.
     pub constraints: Vec<Constraint>,
-    /// In cpus, above zero.
+    /// The CPUs of each run; above zero.
     pub cpus: Scalar,
-    /// In MiB, above zero.
+    /// The memory of each run, in MiB; above zero.
     pub mem: Scalar,
-    /// In MiB.
+    /// The disk space of each run, in MiB.
     pub disk: Scalar,
     /// The command of a custom executor; empty for the agent's own.
     pub executor: String,
@@ -208,28 +210,29 @@ pub struct Job {
     pub catch_up: CatchUp,
     /// What happens to a run whose agent is unreachable.
     pub on_lost: OnLost,
-    /// Whether runs are skipped. Tasks that are running go on.
+    /// Whether new runs are skipped. Running tasks continue.
     pub disabled: bool,
     /// Whether runs may overlap.
     pub concurrent: bool,
-    /// Whether an attempt ends with [`crate::Request::Complete`] and not with its task.
+    /// Whether an attempt ends with [`crate::Request::Complete`], rather than when its task
+    /// finishes.
     pub is_async: bool,
     /// Whether children start although this job has failed.
     pub soft_error: bool,
-    /// Whether its runs are placed before those of other jobs.
+    /// Whether the job's runs are placed before those of other jobs.
     pub high_priority: bool,
-    /// Whether it accepts [`crate::Request::Progress`].
+    /// Whether the job accepts [`crate::Request::Progress`].
     pub data_processing: bool,
-    /// Mail addresses, separated by commas.
+    /// The owners' mail addresses, separated by commas.
     pub owner: String,
-    /// For display.
+    /// Free text, for display only.
     pub owner_name: String,
-    /// For display.
+    /// Free text, for display only.
     pub description: String,
     /// For display: `epsilon` as it was posted, if that was an ISO 8601 duration.
     #[serde(default)]
     pub epsilon_text: Option<String>,
-    /// For display: the same for `retry_delay`.
+    /// For display: `retry_delay` as it was posted, if that was an ISO 8601 duration.
     #[serde(default)]
     pub retry_delay_text: Option<String>,
     /// The secrets that tasks receive. Runs start only while all of them exist.
@@ -340,7 +343,10 @@ impl Job {
         let is_bad_variable = |(name, value): &(String, String)| {
             name.is_empty() || name.contains(['=', '\0']) || is_bad(value)
         };
-        let mut uris = (self.uris.iter()).chain(self.fetch.iter().map(|file| &file.uri));
+        let mut uris = self
+            .uris
+            .iter()
+            .chain(self.fetch.iter().map(|file| &file.uri));
         first_problem([
             (
                 !has_program && self.executor.is_empty(),
@@ -370,7 +376,7 @@ impl Job {
         ])
     }
 
-    /// Texts that the scheduler joins before Linux receives them.
+    /// Checks the strings that the scheduler builds from the job's fields against Linux's limits.
     fn launch_problem(&self) -> Option<Problem> {
         let is_long = |one: &str, other: &str| {
             one.len() + 1 + other.len() > tepui_workload::ARGUMENT_BYTES_MAX
@@ -433,7 +439,9 @@ impl Job {
     /// Whether a constraint depends on where the job's other runs are.
     pub(crate) fn counts_agents(&self) -> bool {
         use Operator::{Cluster, GroupBy, MaxPer, Unique};
-        let counts = |one: &Constraint| matches!(one.operator, Unique | Cluster | GroupBy | MaxPer);
+        let counts = |constraint: &Constraint| {
+            matches!(constraint.operator, Unique | Cluster | GroupBy | MaxPer)
+        };
         self.constraints.iter().any(counts)
     }
 }

@@ -13,30 +13,31 @@ use tepui_core::time::Wall;
 use tepui_workload::SecretVersions;
 use thiserror::Error;
 
-/// A change that a user asks for. A rejected request changes nothing.
+/// A request to the scheduler. A rejected request changes nothing.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "the variants describe their fields")]
 pub enum Request {
-    /// Creates or replaces jobs: all of them, or none. They may be each other's parents, in any
-    /// order. A replaced job keeps its counters, its history and its open runs. It also keeps its
-    /// next scheduled time if the schedule is the same, or is a text that was shown for it.
+    /// Creates or replaces jobs atomically. They may be each other's parents, in any order. A
+    /// replaced job keeps its counters, its history and its open runs. It also keeps its next
+    /// scheduled time if the schedule is unchanged, or is a string that the API returned for it.
     Post(Vec<Post>),
-    /// Deletes a job and kills its tasks. A child with further parents loses only this one.
+    /// Deletes a job and kills its tasks. A child with other parents keeps those.
     Delete { name: JobName, orphans: Orphans },
     /// Runs a job once, besides its schedule, with `arguments` added to its command. Unless the job
     /// is concurrent, the run waits for earlier ones.
     Run { name: JobName, arguments: String },
-    /// Counts a success without a run. The job's children start as after any success.
+    /// Records a success without running the job. Its children start as after any success.
     MarkSuccess { name: JobName },
-    /// Ends all open runs of a job, without retries.
+    /// Kills all open runs of a job, without retries.
     Kill { name: JobName },
-    /// Ends all open runs of all jobs, without retries.
+    /// Kills all open runs of all jobs, without retries.
     KillAll,
     /// Reports the result of an asynchronous job's attempt. A `status` of zero is a success.
     Complete { task_id: TaskId, status: i32 },
     /// Adds to the number of elements that a data processing job's attempt has processed.
     Progress { task_id: TaskId, elements: u64 },
-    /// The masters' secrets. The driver sends them to each new leader, and after each change.
+    /// The versions of the masters' secrets. The driver sends them to each new leader, and after
+    /// each change.
     Secrets(SecretVersions),
     /// Stores the flags of the leader of `term`, so that the masters can export them. The driver
     /// sends this to each new leader.
@@ -56,8 +57,8 @@ impl Request {
 pub struct Post {
     /// The definition.
     pub job: Arc<Job>,
-    /// The counters of a job that is moved here from another scheduler. They have no effect on a
-    /// job that exists.
+    /// The initial counters of a job that is migrated from another scheduler. Ignored if the job
+    /// exists.
     pub counters: Counters,
 }
 
@@ -76,7 +77,7 @@ pub enum Orphans {
     /// The request is rejected with [`Error::HasChildren`].
     #[default]
     Refuse,
-    /// They take the deleted job's parents, or what is left of its schedule.
+    /// The children inherit the deleted job's parents, or the rest of its schedule.
     Inherit,
 }
 
@@ -87,13 +88,13 @@ pub type Answer = Result<Done, Error>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "the variants describe their fields")]
 pub enum Done {
-    /// So many jobs were created, and so many existed already.
+    /// The jobs were stored. The fields count the new ones and the replaced ones.
     Posted { created: usize, replaced: usize },
     /// The job was deleted.
     Deleted,
     /// A run was opened. [`crate::Run::id`] and, later, [`Record::id`] are `run`.
     Queued { run: u64, due: Wall },
-    /// So many runs were ended, or will end when their tasks have been killed.
+    /// This many runs were ended, or will end when their tasks have been killed.
     Killed { runs: usize },
     /// The success, the result or the progress was stored.
     Recorded,
@@ -147,7 +148,7 @@ pub enum Error {
     NotDataProcessing(JobName),
 }
 
-/// An event for logs, notifications and subscribers. It is released once it is stored.
+/// An event for logs, notifications and subscribers. It is published once its step is stored.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "the variants describe their fields")]
 pub enum Output {
@@ -157,7 +158,7 @@ pub enum Output {
     Deleted(Arc<Job>),
     /// A job was disabled because of [`crate::Config::disable_after_failures`].
     Disabled(Arc<Job>),
-    /// The command of an attempt began to run.
+    /// The command of an attempt has started.
     Started {
         job: Arc<Job>,
         due: Wall,
@@ -171,7 +172,8 @@ pub enum Output {
     },
     /// A run or a series of scheduled times has its result.
     Ended { job: Arc<Job>, record: Arc<Record> },
-    /// The next scheduled times of so many jobs were computed with newer zone rules than this build
-    /// has. They stand. Later ones follow this build's rules, so this instance should be upgraded.
+    /// The next scheduled times of `jobs` jobs were computed with newer time zone rules than this
+    /// build has. Those times are kept, but later ones follow this build's rules, so this instance
+    /// should be upgraded.
     OlderZoneRules { stored: String, jobs: usize },
 }

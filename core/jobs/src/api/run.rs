@@ -17,9 +17,9 @@ pub(crate) type Round = BTreeMap<JobName, Wall>;
 /// Why a run exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Cause {
-    /// A scheduled time of the schedule.
+    /// A scheduled time was reached.
     Schedule,
-    /// A scheduled time whose window had ended, by the job's [`crate::CatchUp`].
+    /// A scheduled time runs late, according to the job's [`crate::CatchUp`] policy.
     CatchUp,
     /// All parents have ended as the job requires.
     Parents,
@@ -28,7 +28,7 @@ pub enum Cause {
 }
 
 impl Cause {
-    /// Whether the run stands for a scheduled time of the schedule.
+    /// Whether the run belongs to a scheduled time.
     #[must_use]
     pub fn is_scheduled(self) -> bool {
         matches!(self, Cause::Schedule | Cause::CatchUp)
@@ -53,7 +53,7 @@ pub struct Run {
     pub attempts: Vec<Attempt>,
     /// How many attempts have failed.
     pub failures: u32,
-    /// Whether a user has asked to end the run.
+    /// Whether a user has requested to kill the run.
     pub is_killed: bool,
     /// The number in the id of the run's next task. Ids are never used twice.
     pub(crate) next_task: u32,
@@ -61,7 +61,7 @@ pub struct Run {
     pub(crate) drops: u32,
     /// The status that an asynchronous job reported while its task was still running.
     pub(crate) reported: Option<i32>,
-    /// Whether the current task's agent enforces a time limit, and which.
+    /// The time limit that the current task's agent enforces, if any.
     pub(crate) agent_limit: Option<Duration>,
     /// The framework that has launched the current task.
     pub(crate) framework_id: Option<FrameworkId>,
@@ -73,10 +73,14 @@ pub struct Run {
 }
 
 impl Run {
-    /// The attempt that is going; `None` while the run is queued.
+    /// The attempt that is in progress; `None` while the run is queued.
     #[must_use]
     pub fn current(&self) -> Option<&Attempt> {
-        self.attempts.last().filter(|_| !self.is_queued())
+        if self.is_queued() {
+            None
+        } else {
+            self.attempts.last()
+        }
     }
 
     /// Whether the run waits for its first or its next launch.
@@ -87,24 +91,27 @@ impl Run {
 
     /// The attempt whose task may be running.
     pub(crate) fn task(&self) -> Option<&Attempt> {
-        self.current()
-            .filter(|_| self.phase != Phase::AwaitingReport)
+        if self.phase == Phase::AwaitingReport {
+            None
+        } else {
+            self.current()
+        }
     }
 }
 
 /// What an open run is doing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
-    /// It waits for an offer, or for earlier runs.
+    /// The run waits for an offer, or for earlier runs.
     Queued {
-        /// It is not launched before this time.
+        /// The earliest time for the launch.
         not_before: Wall,
     },
-    /// Its task was sent to an agent.
+    /// The run's task was sent to an agent.
     Launched,
-    /// Its command runs.
+    /// The run's command is running.
     Running,
-    /// Its agent is unreachable. The command may still run.
+    /// The run's agent is unreachable. The command may still be running.
     Unreachable,
     /// Its task has finished, and the asynchronous job has not reported a result yet.
     AwaitingReport,
@@ -119,11 +126,11 @@ pub struct Attempt {
     pub agent_id: AgentId,
     /// The agent's host name.
     pub hostname: String,
-    /// By the leader's clock.
+    /// When the task was launched, by the leader's clock.
     pub launched: Wall,
-    /// When the command began, by the agent's clock.
+    /// When the command started, by the agent's clock.
     pub started: Option<Wall>,
-    /// `None` while the attempt is going.
+    /// How the attempt ended; `None` while it is in progress.
     pub end: Option<AttemptEnd>,
     /// How many elements a data processing job has reported.
     pub elements: u64,
@@ -141,7 +148,7 @@ impl Attempt {
 /// How an attempt ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AttemptEnd {
-    /// By the agent's clock, if the agent reported the end.
+    /// When the attempt ended: by the agent's clock if the agent reported it.
     pub at: Wall,
     /// The kind of end.
     pub how: Ending,
@@ -170,7 +177,7 @@ pub enum Ending {
 /// reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
-    /// The [`Run::id`]. Scheduled times that had no run take one id each, from this one on.
+    /// The [`Run::id`]. Scheduled times without a run use consecutive ids, starting at this one.
     pub id: u64,
     /// The first scheduled time.
     pub due: Wall,
@@ -195,18 +202,19 @@ pub enum Outcome {
     Succeeded,
     /// The last attempt failed.
     Failed,
-    /// The cluster could not start it within its window.
+    /// The cluster could not start the run within its window.
     Missed(Missed),
-    /// It was not started, by the job's own rules.
+    /// The run was not started, because of the job's own rules.
     Skipped(Skipped),
 }
 
 /// Why a scheduled time was missed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Missed {
-    /// No offer had the resources and met the constraints. The text has the details.
+    /// No offer had the resources and satisfied the constraints. The string contains the details.
     NoOffer(String),
-    /// No scheduler led and had a master during the window, or the clock jumped over it.
+    /// No scheduler was the leader and connected to a master during the window, or the clock jumped
+    /// over it.
     NoLeader,
     /// The task was launched in time, but never reached its agent.
     LaunchLost,
@@ -217,7 +225,7 @@ pub enum Missed {
 pub enum Skipped {
     /// An earlier run was open during the whole window.
     StillRunning,
-    /// An earlier run's agent was unreachable, so that run may still have been going.
+    /// An earlier run's agent was unreachable, so that run may still have been running.
     Unreachable,
     /// The job was disabled.
     Disabled,

@@ -13,15 +13,15 @@ use serde::{Deserialize, Serialize};
 use tepui_core::ids::TaskId;
 use tepui_core::time::Wall;
 
-/// A job with its state at one moment. The scheduler shares it through an `Arc`, and copies it
-/// before a change, so a reader can format it without holding up the scheduler.
+/// A snapshot of a job and its state. The scheduler shares it through an `Arc` and clones it before
+/// a change, so a reader can format it without blocking the scheduler.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct JobStatus {
     pub(crate) job: Arc<Job>,
-    /// Present exactly if the job has a schedule, as is `state.cursor`.
+    /// Set if and only if the job has a schedule, like `state.cursor`.
     pub(crate) calendar: Option<Calendar>,
     pub(crate) state: State,
-    /// Oldest first. The last record's key has the number `state.records - 1`.
+    /// The latest results, oldest first. The last record's key has the number `state.records - 1`.
     pub(crate) history: VecDeque<Arc<Record>>,
 }
 
@@ -29,13 +29,15 @@ pub struct JobStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct State {
     pub(crate) cursor: Option<Cursor>,
-    /// The latest scheduled time that was spent, of this schedule or an earlier one.
+    /// The latest scheduled time that was run, missed or skipped, in this schedule or an earlier
+    /// one.
     pub(crate) last_due: Option<Wall>,
-    /// How many scheduled times were spent, of all schedules that the job has had.
+    /// How many scheduled times were *spent* (run, missed or skipped), over all schedules that the
+    /// job has had.
     pub(crate) spent: u64,
-    /// How many of them have a result.
+    /// How many of the spent scheduled times have a result.
     pub(crate) resolved: u64,
-    /// Oldest first.
+    /// The open runs, oldest first.
     pub(crate) runs: Vec<Run>,
     pub(crate) next_run: u64,
     /// How many records were ever added to the history.
@@ -59,7 +61,8 @@ pub(crate) struct Mark {
     pub(crate) last: Round,
 }
 
-/// Bounds for task ids: none has a later scheduled time, and all have lower numbers.
+/// Upper bounds for the task ids that were used: none has a later scheduled time, and all have
+/// lower numbers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct UsedIds {
     pub(crate) due: Wall,
@@ -111,20 +114,20 @@ impl Totals {
 pub enum LastResult {
     /// No run has ended.
     Fresh,
-    /// It succeeded.
+    /// The latest run succeeded.
     Success,
-    /// It failed.
+    /// The latest run failed.
     Failure,
 }
 
 /// What a job is doing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Activity {
-    /// It has no open run.
+    /// The job has no open run.
     Idle,
     /// All its open runs wait for a launch.
     Queued,
-    /// So many of its runs were launched.
+    /// This many of the job's runs were launched.
     Running(usize),
 }
 
@@ -161,8 +164,8 @@ impl JobStatus {
         self.state.totals
     }
 
-    /// What is left of the schedule: `R(runs left)/(next scheduled time)/PERIOD`, or the cron line.
-    /// Posting this text changes nothing. `None` if the job has no schedule.
+    /// The rest of the schedule: `R(runs left)/(next scheduled time)/PERIOD`, or the cron line.
+    /// Posting this string back changes nothing. `None` if the job has no schedule.
     #[must_use]
     pub fn schedule_text(&self) -> Option<String> {
         let (calendar, cursor) = self.position()?;
@@ -175,8 +178,8 @@ impl JobStatus {
         self.calendar.as_ref()
     }
 
-    /// The scheduled times that are not spent, in order. The first one is in the past while it
-    /// waits for an earlier run. The iterator may have no end.
+    /// The remaining scheduled times, in order. The first one is in the past while it waits for an
+    /// earlier run. The iterator may be infinite.
     pub fn next_runs(&self) -> impl Iterator<Item = Wall> + use<'_> {
         let position = self.position().into_iter();
         position.flat_map(|(calendar, cursor)| calendar.remaining(cursor.clone()))
@@ -293,11 +296,11 @@ pub enum Waiting {
     Parents(Vec<JobName>),
     /// The scheduler is not subscribed to a master.
     Master,
-    /// No offer fits. The text has the details.
+    /// No offer fits. The string contains the details.
     Offer(String),
     /// A run waits for its next attempt until `at`. `failure` describes the end of the last one.
     Retry { at: Wall, failure: Option<String> },
-    /// The run or scheduled time of this time waits for an earlier run to end.
+    /// The run for this scheduled time waits for an earlier run to finish.
     EarlierRun(Wall),
     /// The agent prepares the task, for example by pulling its image.
     Start { task_id: TaskId, hostname: String },
@@ -305,7 +308,7 @@ pub enum Waiting {
     Agent { task_id: TaskId, hostname: String },
     /// The asynchronous job has not reported the result of this task.
     Report { task_id: TaskId },
-    /// A secret does not exist. The text names it.
+    /// A secret does not exist. The string explains which one.
     Secret(String),
 }
 

@@ -14,27 +14,29 @@ pub struct Calendar {
     rule: Rule,
     zone: Zone,
     has_named_zone: bool,
-    /// The first start of a repeat, or the time from which a cron line holds.
+    /// The first start of a repeat, or the time from which a cron line applies.
     start: Start,
     posted: Wall,
 }
 
-/// A position in a calendar: the first scheduled time that is not spent. This is what is stored.
+/// The stored position in a calendar: the first scheduled time that has not been run, missed or
+/// skipped.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Cursor {
     /// When the schedule was posted.
     pub(crate) posted: Wall,
-    /// How many scheduled times are spent.
+    /// How many scheduled times lie before the cursor.
     pub(crate) index: u64,
-    /// `None` if all scheduled times are spent.
+    /// The next scheduled time; `None` if the schedule is exhausted.
     pub(crate) next: Option<Wall>,
-    /// The zone's offset at `next` in milliseconds, by the rules that computed it; else 0.
+    /// The zone's offset at `next` in milliseconds, by the rules that computed it; 0 without a
+    /// named zone.
     pub(super) offset: i64,
-    /// The version of these rules. Empty if the schedule has no named zone.
+    /// The version of the zone rules that computed `next`. Empty if the schedule has no named zone.
     pub(crate) zone_rules: String,
 }
 
-/// Consecutive scheduled times that were spent together.
+/// Consecutive scheduled times that the cursor passed in one move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Spent {
     pub(crate) first: Wall,
@@ -49,7 +51,8 @@ impl Calendar {
         Calendar::load(schedule, posted, 0, &mut Zones::default())
     }
 
-    /// A later build may have stored a zone that this one lacks. Then `last_offset` is used.
+    /// Builds the calendar of a schedule. If this build lacks the zone, which a later build may
+    /// have stored, it uses `last_offset` instead.
     pub(crate) fn load(
         schedule: &Schedule,
         posted: Wall,
@@ -125,7 +128,7 @@ impl Calendar {
         cursor
     }
 
-    /// Spends the next scheduled time, and returns it.
+    /// Advances the cursor past the next scheduled time, and returns that time.
     pub(crate) fn spend_one(&self, cursor: &mut Cursor) -> Option<Wall> {
         let due = cursor.next?;
         let index = cursor.index + 1;
@@ -137,8 +140,8 @@ impl Calendar {
         Some(due)
     }
 
-    /// Spends all scheduled times before `until`. The time that this takes does not grow with their
-    /// number.
+    /// Advances the cursor past all scheduled times before `until`. The running time does not grow
+    /// with their number.
     pub(crate) fn spend_before(&self, cursor: &mut Cursor, until: Wall) -> Option<Spent> {
         let first = cursor.next.filter(|next| *next < until)?;
         let (count, last, next) = match &self.rule {
@@ -154,17 +157,23 @@ impl Calendar {
                 (count + 1, last, next)
             }
         };
-        let last = last.filter(|_| count > 1).map_or(first, Wall);
+        let last = match last {
+            Some(last) if count > 1 => Wall(last),
+            _ => first,
+        };
         self.move_to(cursor, cursor.index + count, next);
         Some(Spent { first, last, count })
     }
 
     /// Applies this build's zone rules to a stored cursor if they are newer than the cursor's.
-    /// Returns whether the next scheduled time moved. It stays the same run, so none is doubled or
-    /// lost.
+    /// Returns whether the next scheduled time moved. It still stands for the same run, so none is
+    /// repeated or lost.
     pub(crate) fn adopt_newer_rules(&self, cursor: &mut Cursor) -> bool {
         let is_newer = self.has_named_zone && cursor.zone_rules.as_str() < zone_rules_version();
-        let Some(stored) = cursor.next.filter(|_| is_newer) else {
+        if !is_newer {
+            return false;
+        }
+        let Some(stored) = cursor.next else {
             return false;
         };
         let next = match &self.rule {
@@ -194,7 +203,7 @@ impl Calendar {
         format!("R{left}/{}/{period}", self.format(next))
     }
 
-    /// `None` if the schedule has no limit.
+    /// Returns how many scheduled times remain; `None` if the schedule has no limit.
     pub(crate) fn runs_left(&self, cursor: &Cursor) -> Option<u64> {
         match &self.rule {
             Rule::Repeat(repeat) => Some(repeat.count?.saturating_sub(cursor.index)),
@@ -202,8 +211,8 @@ impl Calendar {
         }
     }
 
-    /// Whether `posted` is `own`, or a text that [`Self::show`] has returned for it so far. Clients
-    /// post such texts back when they change other fields of a job.
+    /// Whether `posted` equals `own`, or is a string that [`Self::show`] has returned for it so
+    /// far. Clients post such strings back when they change other fields of a job.
     pub(crate) fn is_continued_by(
         &self,
         own: &Schedule,
@@ -216,16 +225,19 @@ impl Calendar {
         let (Rule::Repeat(old), Rule::Repeat(new)) = (&own.rule, &posted.rule) else {
             return own.rule == posted.rule;
         };
-        let Some(start) = new.start.filter(|_| old.period == new.period) else {
-            return old == new;
+        let start = match new.start {
+            Some(start) if old.period == new.period => start,
+            _ => return old == new,
         };
-        let at = match self.has_named_zone {
-            true => start.instant(&self.zone),
-            false => start.local - start.offset.unwrap_or(0),
+        let at = if self.has_named_zone {
+            start.instant(&self.zone)
+        } else {
+            start.local - start.offset.unwrap_or(0)
         };
-        let index = match cursor.next == Some(Wall(at)) {
-            true => cursor.index,
-            false => self.search(old, 0, at),
+        let index = if cursor.next == Some(Wall(at)) {
+            cursor.index
+        } else {
+            self.search(old, 0, at)
         };
         // With a period of zero, all indices have the same time.
         let is_shown = |index: u64| {
@@ -246,16 +258,17 @@ impl Calendar {
         }
     }
 
-    /// From when a cron line is searched after `due`. Other zone rules may have computed `due`; the
-    /// same local time by this build's rules must not run again.
+    /// Returns the time from which to search a cron line after `due`. `due` may have been computed
+    /// with other zone rules, and the same local time must not run again under this build's rules.
     fn after(&self, cursor: &Cursor, due: Wall) -> i64 {
         due.0.max(self.same_local_time(cursor, due)) + 1
     }
 
     fn same_local_time(&self, cursor: &Cursor, due: Wall) -> i64 {
-        match self.zone.offset(due.0) == cursor.offset {
-            true => due.0,
-            false => self.zone.instants(due.0 + cursor.offset).0,
+        if self.zone.offset(due.0) == cursor.offset {
+            due.0
+        } else {
+            self.zone.instants(due.0 + cursor.offset).0
         }
     }
 
@@ -266,7 +279,7 @@ impl Calendar {
         repeat.period.occurrence(self.start, &self.zone, index)
     }
 
-    /// The first index from `low` on that is not due before `until`.
+    /// Returns the first index from `low` on whose scheduled time is not before `until`.
     fn search(&self, repeat: &Repeat, mut low: u64, until: i64) -> u64 {
         let is_before = |index| self.nth(repeat, index).is_some_and(|at| at < until);
         // A period has at least 1 ms, so the doubling ends after 48 rounds at most.
@@ -277,9 +290,10 @@ impl Calendar {
         }
         while low < high {
             let middle = low + (high - low) / 2;
-            match is_before(middle) {
-                true => low = middle + 1,
-                false => high = middle,
+            if is_before(middle) {
+                low = middle + 1
+            } else {
+                high = middle
             }
         }
         low

@@ -11,7 +11,7 @@ use alloc::string::ToString;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// No clock is changed by more than this at once.
+/// The largest single change of any zone's clock.
 const CHANGE_MAX: i64 = 3 * HOUR;
 
 /// The rarest line, a 29 February on one weekday, matches within 40 years.
@@ -23,7 +23,7 @@ struct Field {
     name: &'static str,
     min: u8,
     max: u8,
-    /// Names of the values from `min` on.
+    /// The names of the values, starting at `min`.
     names: &'static str,
 }
 
@@ -151,19 +151,25 @@ impl Line {
         let mut limit = END;
         while let Some(found) = self.first_local(local).filter(|found| *found < limit) {
             let (first, second) = zone.instants(found);
-            let second = second.filter(|_| self.hours == ALL_HOURS);
+            // When the clock is set back, only a line for every hour runs in the repeated hour too.
+            let second = if self.hours == ALL_HOURS {
+                second
+            } else {
+                None
+            };
             let at = [Some(first), second].into_iter().flatten();
             if let Some(at) = at.filter(|at| *at >= from).chain(best).min() {
                 let (before, after) = offsets(at);
-                (best, limit) = (Some(at), at + before.max(after));
+                best = Some(at);
+                limit = at + before.max(after);
             }
             local = found + MINUTE;
         }
         best
     }
 
-    /// How many due instants lie in `from..until`, and the last of them. Takes time in proportion
-    /// to the number of days.
+    /// Returns how many scheduled instants lie in `from..until`, and the last of them. The running
+    /// time is proportional to the number of days.
     pub(super) fn count(&self, zone: &Zone, mut from: i64, until: i64) -> (u64, Option<i64>) {
         let mut count = 0;
         let mut last = None;
@@ -203,7 +209,12 @@ impl Line {
     fn first_in_day(&self, from: i64) -> Option<i64> {
         let hour = from / HOUR;
         let minute = from % HOUR / MINUTE;
-        match first_bit(self.minutes, minute).filter(|_| has(self.hours, hour)) {
+        let in_this_hour = if has(self.hours, hour) {
+            first_bit(self.minutes, minute)
+        } else {
+            None
+        };
+        match in_this_hour {
             Some(minute) => Some(hour * HOUR + minute * MINUTE),
             None => {
                 let hour = first_bit(self.hours, hour + 1)?;
@@ -216,9 +227,10 @@ impl Line {
         let date = civil(midnight).date();
         let day = has(self.days, date.day().into());
         let weekday = has(self.weekdays, date.weekday().to_sunday_zero_offset().into());
-        let matches = match self.either_day {
-            true => day || weekday,
-            false => day && weekday,
+        let matches = if self.either_day {
+            day || weekday
+        } else {
+            day && weekday
         };
         matches && has(self.months, date.month().into())
     }

@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Repeat {
-    /// The number of runs in all; `None` for no limit.
+    /// The total number of runs; `None` for no limit.
     pub(super) count: Option<u64>,
-    /// `None` for the time at which the job is posted.
+    /// The first scheduled time; `None` means the time at which the job is posted.
     pub(super) start: Option<Start>,
     pub(super) period: Period,
 }
@@ -60,7 +60,7 @@ impl Start {
 
     fn read(text: &str) -> Option<Start> {
         let pieces = Pieces::parse(text).ok()?;
-        // A zone in brackets would be ignored: the zone is a field of its own.
+        // Reject a zone in brackets, which would be ignored: the zone has its own field.
         if pieces.time_zone_annotation().is_some() {
             return None;
         }
@@ -121,8 +121,8 @@ impl Period {
         self.months != 0 || self.days != 0
     }
 
-    /// The instant of `start + index x self`; `None` from [`END`] on. It never falls as `index`
-    /// grows.
+    /// Returns the instant of `start + index x self`, or `None` from [`END`] on. It never decreases
+    /// as `index` grows.
     pub(super) fn occurrence(self, start: Start, zone: &Zone, index: u64) -> Option<i64> {
         let index = i64::try_from(index).ok()?;
         let base = if self.is_local() && index > 0 {
@@ -151,7 +151,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, ScheduleError> {
     Ok(Duration::from_millis(millis.unsigned_abs()))
 }
 
-/// A day that the month does not have becomes the month's last day.
+/// Adds months to a local time. A day that the resulting month lacks becomes its last day.
 fn add_months(local: i64, months: i64) -> Option<i64> {
     let from = civil(local);
     let month = (i64::from(from.year()) * 12 + i64::from(from.month()) - 1).checked_add(months)?;
@@ -170,7 +170,7 @@ fn take<'a>(rest: &mut &'a str, unit: char) -> Option<&'a str> {
     Some(before)
 }
 
-/// Unlike `str::parse`, this rejects signs.
+/// Parses a decimal number. Unlike `str::parse`, this rejects signs.
 pub(super) fn number(text: &str) -> Option<i64> {
     let is_plain = text.bytes().all(|byte| byte.is_ascii_digit());
     is_plain.then(|| text.parse().ok())?

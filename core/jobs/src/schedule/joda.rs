@@ -1,5 +1,5 @@
-//! The further forms of times that Chronos reads with Joda-Time: numbers without leading zeros,
-//! dates without a day, days of the year, week dates, and times without a date.
+//! The additional time formats that Chronos accepts through Joda-Time: numbers without leading
+//! zeros, dates without a day, days of the year, week dates, and times without a date.
 
 use super::iso::{Start, number, scaled};
 use super::zone::{HOUR, MINUTE, local_of};
@@ -10,9 +10,10 @@ pub(super) fn start(text: &str) -> Option<Start> {
     let text = text.to_ascii_uppercase();
     let (day, time) = text.split_once('T').unwrap_or((&text, ""));
     let (clock, zone) = time.split_at(time.find(['Z', '+', '-']).unwrap_or(time.len()));
-    let day = match day.is_empty() && !clock.is_empty() {
-        true => date("1970")?,
-        false => date(day)?,
+    let day = if day.is_empty() && !clock.is_empty() {
+        date("1970")?
+    } else {
+        date(day)?
     };
     Some(Start {
         local: local_of(day.to_datetime(Time::midnight()))? + since_midnight(clock)?,
@@ -27,7 +28,10 @@ pub(super) fn start(text: &str) -> Option<Start> {
 fn date(text: &str) -> Option<Date> {
     let parts: Vec<&str> = text.split('-').collect();
     // A shorter year is more likely the day or the month of another notation.
-    let year = i16::try_from(number(parts[0]).filter(|_| parts[0].len() == 4)?).ok()?;
+    if parts[0].len() != 4 {
+        return None;
+    }
+    let year = i16::try_from(number(parts[0])?).ok()?;
     let small = |index: usize, skipped: usize| match parts.get(index) {
         Some(part) => i8::try_from(number(&part[skipped..])?).ok(),
         None => Some(1),
@@ -61,9 +65,10 @@ fn since_midnight(text: &str) -> Option<i64> {
     let mut millis = 0;
     for (index, part) in parts.iter().enumerate() {
         let (unit, count) = *units.get(index)?;
-        let part = match index + 1 == parts.len() {
-            true => scaled(part, unit)?,
-            false => number(part)?.checked_mul(unit)?,
+        let part = if index + 1 == parts.len() {
+            scaled(part, unit)?
+        } else {
+            number(part)?.checked_mul(unit)?
         };
         millis += Some(part).filter(|part| *part < unit * count)?;
     }

@@ -28,10 +28,10 @@ use serde::{Deserialize, Serialize};
 use tepui_core::time::Wall;
 use thiserror::Error;
 
-/// The longest text of a schedule, in bytes.
+/// The maximum length of a schedule, in bytes.
 const TEXT_BYTES_MAX: usize = 512;
 
-/// Why a text is not a schedule, a time or a duration.
+/// Why a string is not a valid schedule, time or duration.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[allow(missing_docs, reason = "the messages describe the variants")]
 pub enum ScheduleError {
@@ -108,8 +108,8 @@ impl Schedule {
         })
     }
 
-    /// One run, for a post that was received at `at`. Each such post runs, whereas posting the text
-    /// `R1//PT24H` a second time changes nothing.
+    /// Returns a schedule with a single run at `at`, the time at which a post was received. Each
+    /// such post causes a run, whereas posting `R1//PT24H` a second time changes nothing.
     ///
     /// # Errors
     /// If `at` is not from 1970 to 9998.

@@ -15,7 +15,7 @@ pub(super) const MINUTE: i64 = 60_000;
 pub(super) const HOUR: i64 = 60 * MINUTE;
 pub(super) const DAY: i64 = 24 * HOUR;
 
-/// The start of the year 9999, in milliseconds. Nothing is due from then on.
+/// The start of the year 9999, in milliseconds. Nothing is scheduled from then on.
 pub(super) const END: i64 = 253_370_764_800_000;
 
 /// The abbreviations that Java, and so Chronos, accepts besides the names of the database.
@@ -119,7 +119,7 @@ impl Zones {
 #[derive(Clone, Debug)]
 pub(super) struct Zone(TimeZone);
 
-/// The name of the rules, and the offset of a zone that has none.
+/// Serialises the zone's name, or its fixed offset if it has no name.
 impl Serialize for Zone {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         (self.0.iana_name(), self.offset(0)).serialize(serializer)

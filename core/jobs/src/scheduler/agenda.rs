@@ -1,4 +1,4 @@
-//! When each job needs attention next, by the time of day.
+//! When each job needs attention next, by the wall clock.
 
 use crate::JobName;
 use core::time::Duration;
@@ -6,10 +6,11 @@ use serde::{Deserialize, Serialize};
 use tepui_core::time::{Now, Time, Wall};
 use tepui_core::timers::Timers;
 
-/// The time of day can be set at any moment, so the scheduler reads it at least this often.
+/// The wall clock can be set at any moment, so the scheduler reads it at least this often.
 const SLEEP_MAX: Duration = Duration::from_secs(1);
 
-/// The timers count milliseconds since 1970. They never leave this type.
+/// A timer for each job. The timers hold milliseconds since 1970 in place of monotonic time, so
+/// their values must not leave this type.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Agenda(Timers<JobName>);
 

@@ -1,5 +1,5 @@
-//! Reads the states that the first builds with jobs have stored. Their runs had no `framework_id`,
-//! which was later inserted before other fields, within the same version of the wire format.
+//! Reads job states from the earliest builds with jobs. Their runs had no `framework_id`, which was
+//! later inserted before other fields without changing the version of the wire format.
 
 use crate::api::run::Round;
 use crate::api::status::{Mark, State, UsedIds};
@@ -15,7 +15,7 @@ use tepui_core::time::Wall;
 use tepui_core::wire::{self, DecodeError};
 use tepui_workload::Agent;
 
-/// See [`State`]. Fields that are appended there are not added here.
+/// The early layout of [`State`]. Do not add the fields that are appended there.
 #[derive(Serialize, Deserialize)]
 pub(super) struct EarlyState {
     cursor: Option<Cursor>,
@@ -33,7 +33,7 @@ pub(super) struct EarlyState {
     inherited_ids: UsedIds,
 }
 
-/// Is read in the early layout, and written in that of [`crate::Run`].
+/// A run that is read in the early layout, and written in the layout of [`crate::Run`].
 #[derive(Serialize, Deserialize)]
 struct EarlyRun {
     id: u64,
@@ -57,8 +57,8 @@ struct EarlyRun {
 
 /// Decodes a state in either layout.
 pub(super) fn decode_state(bytes: &[u8]) -> Result<State, DecodeError> {
-    // An early run is never taken for a present one: it ends too soon, or has an empty id, a length
-    // or a letter where the present layout needs an id, a 0 or a 1.
+    // An early run never decodes in the current layout: it is too short, or has an empty id, a
+    // length or a letter where the current layout requires an id, a 0 or a 1.
     wire::decode(bytes).or_else(|error| {
         let early: EarlyState = wire::decode(bytes).map_err(|_| error)?;
         wire::decode(&wire::encode(&early))

@@ -8,12 +8,12 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use tepui_core::wire;
 
-/// The children of a job are all changed in the step in which its run ends.
+/// The limit on a job's children, which are all updated in the step in which its run ends.
 const CHILDREN_MAX: usize = 10_000;
 
 /// The jobs of one request are stored in one write, whose size the masters limit.
 const POSTED_BYTES_MAX: usize = 40 << 20;
-/// What a new job stores besides its definition and its two keys.
+/// The approximate bytes that a new job stores besides its definition and its two keys.
 const STATE_BYTES: usize = 150;
 
 /// The children of each job that has any.
@@ -89,10 +89,16 @@ pub(super) fn check(
                 let parent = parent.clone();
                 return Err(Error::UnknownParent { name, parent });
             }
-            let is_linked = (children.0.get(parent)).is_some_and(|all| all.contains(&job.name));
+            let is_linked = children
+                .0
+                .get(parent)
+                .is_some_and(|all| all.contains(&job.name));
             let count = added.entry(parent).or_default();
-            *count += usize::from(!is_linked);
-            if !is_linked && children.count(parent) + *count > CHILDREN_MAX {
+            if is_linked {
+                continue;
+            }
+            *count += 1;
+            if children.count(parent) + *count > CHILDREN_MAX {
                 let what = "children of one job";
                 let max = CHILDREN_MAX;
                 return Err(Error::Limit { what, max });
@@ -107,8 +113,9 @@ pub(super) fn check(
     }
 }
 
-/// A cycle among `starts` and their ancestors: each job is followed by its parent, and the last one
-/// is the first one again. A chain may have any length, so the search does not recurse.
+/// Finds a cycle among `starts` and their ancestors. In the result, each job is followed by its
+/// parent, and the first job is repeated at the end. The search does not recurse, because a chain
+/// may have any length.
 pub(super) fn find_cycle<'a>(
     starts: impl Iterator<Item = &'a Job>,
     find: impl Fn(&JobName) -> Option<&'a Job>,

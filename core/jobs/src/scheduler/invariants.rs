@@ -1,4 +1,4 @@
-//! What holds after every step.
+//! The invariants that hold after every step.
 
 use super::graph::{Children, find_cycle};
 use super::{Jobs, edit};
@@ -155,8 +155,9 @@ fn tasks_have_runs(jobs: &Jobs) -> Result<(), String> {
     let runs = jobs.table.values().flat_map(|status| status.runs());
     let attempts = runs.filter_map(Run::current).count();
     let tasks = jobs.tasks.len();
-    match attempts == tasks {
-        true => Ok(()),
-        false => Err(format!("{tasks} tasks are listed for {attempts} attempts")),
+    if attempts == tasks {
+        Ok(())
+    } else {
+        Err(format!("{tasks} tasks are listed for {attempts} attempts"))
     }
 }

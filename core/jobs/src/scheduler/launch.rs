@@ -7,15 +7,15 @@ use tepui_workload::{Agent, Demand, Placement, Reason};
 
 /// How many runs of a class are placed with one search.
 const BATCH_MAX: usize = 256;
-/// How many batches one step places. This bounds its time, but not the throughput: the offers that
-/// are left are requested again.
+/// How many batches one step places. This limits the step's duration but not the throughput,
+/// because the remaining offers are requested again.
 const BATCHES_PER_STEP_MAX: usize = 100_000;
-/// How many patterns of constraints one step compiles. A large one takes milliseconds, and a leader
-/// that is silent for seconds is replaced.
+/// How many constraint patterns one step compiles. A large one takes milliseconds, and a leader
+/// that is unresponsive for seconds is replaced.
 const PATTERNS_PER_STEP_MAX: usize = 64;
 
 impl Jobs {
-    /// Goes through the queue in its order, across all classes.
+    /// Launches waiting runs on the current offers, in queue order across all classes.
     pub(super) fn place(&mut self, step: &mut Step) {
         let mut heads = self.queue.heads();
         let mut batches = 0;
@@ -41,7 +41,7 @@ impl Jobs {
                 .map(|(_, ticket)| ticket.clone())
                 .collect();
 
-            let placements = self.find_room(&key, tickets.len());
+            let placements = self.find_placements(&key, tickets.len());
             for (ticket, placement) in tickets.iter().zip(&placements) {
                 self.launch(ticket, placement, step);
                 if self.pool.is_spent() {
@@ -59,7 +59,7 @@ impl Jobs {
         }
     }
 
-    fn find_room(&mut self, key: &ClassKey, count: usize) -> Vec<Placement> {
+    fn find_placements(&mut self, key: &ClassKey, count: usize) -> Vec<Placement> {
         let Some(Class {
             needs,
             census: Some(census),
@@ -94,7 +94,7 @@ impl Jobs {
     }
 
     fn launch(&mut self, ticket: &Ticket, placement: &Placement, step: &mut Step) {
-        // Ids that are in use have the job's name, so there are few.
+        // Only tasks of the same job can have a conflicting id, so this list is short.
         let status = self.table.get(&ticket.name);
         let runs = status.into_iter().flat_map(|status| status.runs());
         let attempts = runs.flat_map(|run| &run.attempts).map(|one| &one.task_id);
@@ -103,15 +103,16 @@ impl Jobs {
             .cloned()
             .collect();
         let task = self.edit(&ticket.name, step, |edit| {
-            // The window may have ended, or the clock was set back, since the run was queued.
-            let now = edit.around.now;
-            let is_blocked = edit.around.is_blocked;
+            // Check again: since the run was queued, its deadline may have passed or the clock may
+            // have been set back.
+            let now = edit.context.now;
+            let is_blocked = edit.context.is_blocked;
             edit::ready_runs(edit.status, now, is_blocked).find(|run| run.id == ticket.run)?;
             edit.launch(ticket.run, placement, |id| in_use.contains(id))
         });
         match task.flatten() {
             Some(task) => self.pool.launch(placement, task),
-            // The placement's resources are declined, although other runs could use them.
+            // The unused resources are declined, so request offers again for the other runs.
             None => self.pool.wake(),
         }
     }

@@ -10,8 +10,8 @@ use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::time::Time;
 use tepui_core::timers::Timers;
 
-/// How long a new job avoids the task ids of a deleted one with its name. Updates for these ids may
-/// still be on their way.
+/// How long a new job avoids the task ids of a deleted job with the same name. Updates for those
+/// ids may still be in flight.
 const IDS_KEPT: Duration = Duration::from_secs(600);
 
 /// A task that belongs to no open run, and has not been reported as ended.

@@ -31,7 +31,7 @@ use agenda::Agenda;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use edit::{Edit, ParentResult, Surroundings};
+use edit::{Edit, EditContext, ParentResult};
 use graph::Children;
 use leftovers::Leftovers;
 use queue::Queue;
@@ -52,7 +52,7 @@ type Table = BTreeMap<JobName, Arc<JobStatus>>;
 /// How many jobs or tasks one tick handles. If more are due, the next tick follows at once.
 const TIMERS_PER_TICK: usize = 1_000;
 
-/// The scheduler of jobs. See the [crate's documentation](crate) for what it promises.
+/// The scheduler of jobs. See the [crate's documentation](crate) for its guarantees.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Jobs {
     config: Config,
@@ -63,7 +63,7 @@ pub struct Jobs {
     /// The framework of the latest subscription.
     framework_id: Option<FrameworkId>,
     table: Table,
-    /// What all histories count against the limit of the store.
+    /// The size of all histories, as counted against the store's limit.
     history_bytes: u64,
     children: Children,
     #[serde(skip)]
@@ -77,7 +77,7 @@ pub struct Jobs {
     metrics: Metrics,
     /// Results of this step that the children have not received yet.
     results: VecDeque<ParentResult>,
-    /// What `restore` has to write and to report. It goes out with the first step.
+    /// The writes and outputs of `restore`. They are sent with the first step.
     restored: Step,
 }
 
@@ -127,7 +127,7 @@ impl Replicated for Jobs {
             Event::Subscribed { framework_id, .. } => {
                 self.subscribed = Some(now.wall);
                 self.framework_id = Some(framework_id.clone());
-                self.ask_about_launches(step);
+                self.reconcile_launches(step);
             }
             Event::Disconnected => self.subscribed = None,
             Event::Offers(_) => self.place(step),
@@ -207,7 +207,8 @@ impl Jobs {
         step.outputs.append(&mut self.restored.outputs);
     }
 
-    /// A parent's result and its children's marks are written in the same step.
+    /// Passes the step's results to the jobs' children, so that both are stored together. Then
+    /// sends the calls to the master.
     fn end_step(&mut self, step: &mut Step) {
         while let Some(result) = self.results.pop_front() {
             let children: Vec<JobName> = self.children.of(&result.parent).cloned().collect();
@@ -220,8 +221,9 @@ impl Jobs {
         self.kills.settle(self.now, &mut step.calls);
     }
 
-    /// Changes one job; `None` if it does not exist. Time is applied to the job before the change,
-    /// so that scheduled times which have passed get their results by the state that held then.
+    /// Changes one job, stores it and updates the indices. Returns `None` if the job does not
+    /// exist. The job is first advanced to the current time, so that past scheduled times get their
+    /// results from the state before the change.
     fn edit<T>(
         &mut self,
         name: &JobName,
@@ -239,7 +241,7 @@ impl Jobs {
         let now = self.now;
         let mut edit = Edit {
             status: Arc::make_mut(shared),
-            around: Surroundings {
+            context: EditContext {
                 config: &self.config,
                 now: now.wall,
                 subscribed: self.subscribed,
@@ -285,7 +287,7 @@ impl Jobs {
         Some(value)
     }
 
-    /// Enters the job's runs into the queue and its tasks into the table of tasks.
+    /// Adds the job's runs to the queue, and its tasks to the task table.
     fn index(&mut self, status: &JobStatus) {
         let is_blocked = self.leftovers.blocks(&status.job.name);
         let ready = edit::ready_runs(status, self.now.wall, is_blocked);

@@ -1,8 +1,8 @@
 //! The runs that wait for offers.
 //!
 //! Runs with the same needs form a class. If the first run of a class fits no offer, the others are
-//! not tried. So handling offers takes time in proportion to the classes and the launches, and a
-//! run that fits nowhere holds up no other class.
+//! not tried. So handling offers takes time proportional to the number of classes and launches, and
+//! a run that fits nowhere does not block other classes.
 
 use crate::{Job, JobName, Run};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -17,8 +17,7 @@ use tepui_workload::{Census, Constraint, Demand, Needs, Pool, SecretVersions, Wa
 /// How many agents an explanation examines.
 const EXPLAINED_AGENTS_MAX: usize = 200;
 
-/// A waiting run. The order is that of launches: high priority first, then the oldest scheduled
-/// time.
+/// A waiting run. Tickets sort in launch order: high priority first, then by scheduled time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Ticket {
     is_ordinary: bool,
@@ -87,7 +86,7 @@ impl Queue {
             .filter(|one| class.tickets.insert(Ticket::clone(one)))
             .count();
         self.len += added;
-        // The new tickets were added first, so that a class which goes on keeps its statistics.
+        // Remove the old tickets only now, so that a class which stays in use keeps its statistics.
         if let Some((old_key, mut old_tickets)) = old {
             old_tickets.retain(|one| old_key != key || !tickets.contains(one));
             self.take_out(&old_key, &old_tickets);
@@ -127,10 +126,11 @@ impl Queue {
         self.secrets.has_all(key.secrets.iter().map(String::as_str))
     }
 
-    /// The sentence about the missing secrets of the job's waiting runs.
+    /// Explains which secrets the job's waiting runs lack, if any.
     pub(super) fn why_no_secret(&self, name: &JobName) -> Option<String> {
         let (key, _) = self.by_job.get(name)?;
-        (self.secrets).why_waiting(key.secrets.iter().map(String::as_str))
+        self.secrets
+            .why_waiting(key.secrets.iter().map(String::as_str))
     }
 
     pub(super) fn contains(&self, name: &JobName, run: u64) -> bool {
@@ -165,7 +165,8 @@ impl Queue {
         };
         let demand = Demand::new(&class.needs, 1);
         let waiting = &class.waiting;
-        (pool.explain(now, &demand, census, waiting, EXPLAINED_AGENTS_MAX)).sentence
+        pool.explain(now, &demand, census, waiting, EXPLAINED_AGENTS_MAX)
+            .sentence
     }
 }
 

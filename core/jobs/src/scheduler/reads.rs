@@ -1,4 +1,4 @@
-//! What can be read from the scheduler.
+//! Read-only queries of the scheduler's state.
 
 use super::Jobs;
 use crate::{JobName, JobStatus, Phase, Run, Totals, Trigger, Waiting};
@@ -10,28 +10,28 @@ use tepui_core::ids::TaskId;
 use tepui_core::time::Wall;
 use tepui_workload::SecretVersions;
 
-/// Figures about all jobs. The counts of events start at zero with each leader.
+/// Metrics for all jobs. The event counters restart at zero with each leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Metrics {
     /// How many jobs exist.
     pub jobs: usize,
     /// How many runs wait for an offer.
     pub queued: usize,
-    /// How many attempts are going.
+    /// How many attempts are in progress.
     pub running: usize,
     /// How many results of each kind were recorded.
     pub results: Totals,
     /// How many tasks were launched.
     pub launches: u64,
-    /// How many of them never reached an agent.
+    /// How many launched tasks never reached an agent.
     pub dropped_launches: u64,
     /// How many failed attempts were followed by another one.
     pub retries: u64,
     /// How many first attempts have started.
     pub starts: u64,
-    /// How long after their scheduled times they were reported as running, in sum.
+    /// The total delay between the scheduled times of first attempts and their reported starts.
     pub lateness_sum: Duration,
-    /// The longest of these times.
+    /// The longest delay between a scheduled time and the reported start.
     pub lateness_max: Duration,
 }
 
@@ -73,13 +73,13 @@ impl Jobs {
         &self.queue.secrets
     }
 
-    /// What the results of all jobs count against [`crate::Config::history_bytes_max`].
+    /// The size of all jobs' results, as counted against [`crate::Config::history_bytes_max`].
     #[must_use]
     pub fn history_bytes(&self) -> u64 {
         self.history_bytes
     }
 
-    /// Figures about all jobs. Takes constant time.
+    /// Returns the metrics for all jobs, in constant time.
     #[must_use]
     pub fn metrics(&self) -> Metrics {
         Metrics {

@@ -1,4 +1,5 @@
-//! Handles requests. [`Jobs::check`] decides without a change, and [`Jobs::apply`] cannot fail.
+//! Handles requests. [`Jobs::check`] validates without changing anything, and [`Jobs::apply`]
+//! cannot fail.
 
 use super::{Jobs, Step, graph, storage};
 use crate::api::status::{State, UsedIds};
@@ -9,7 +10,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use tepui_core::ids::TaskId;
 
-/// The longest arguments of a manual run. They are rewritten with each change of the job.
+/// The size limit for the arguments of a manual run, which are rewritten with each change of the
+/// job.
 const ARGUMENTS_BYTES_MAX: usize = 4096;
 
 impl Jobs {
@@ -31,13 +33,17 @@ impl Jobs {
                 // The job may have stopped being asynchronous after its task finished.
                 let task = self.tasks.get(task_id);
                 let is_awaited = task.is_some_and(|task| task.phase == Phase::AwaitingReport);
-                let error = || Error::NotAsynchronous(job.name.clone());
-                (job.is_async || is_awaited).then_some(()).ok_or_else(error)
+                if !job.is_async && !is_awaited {
+                    return Err(Error::NotAsynchronous(job.name.clone()));
+                }
+                Ok(())
             }
             Request::Progress { task_id, .. } => {
                 let job = self.job_of(task_id)?;
-                let error = || Error::NotDataProcessing(job.name.clone());
-                job.data_processing.then_some(()).ok_or_else(error)
+                if !job.data_processing {
+                    return Err(Error::NotDataProcessing(job.name.clone()));
+                }
+                Ok(())
             }
         }
     }
@@ -90,9 +96,10 @@ impl Jobs {
         }
         let max = self.config.open_runs_max;
         let what = "open runs of one job";
-        (status.runs().len() < max)
-            .then_some(())
-            .ok_or(Error::Limit { what, max })
+        if status.runs().len() >= max {
+            return Err(Error::Limit { what, max });
+        }
+        Ok(())
     }
 
     #[expect(
@@ -228,9 +235,10 @@ impl Jobs {
                     .filter(|one| *one != name)
                     .cloned()
                     .collect();
-                match others.is_empty() {
-                    true => edit.inherit(&status),
-                    false => edit.set_trigger(Trigger::Parents(others)),
+                if others.is_empty() {
+                    edit.inherit(&status)
+                } else {
+                    edit.set_trigger(Trigger::Parents(others))
                 }
             });
         }

@@ -7,7 +7,8 @@ use tepui_core::ids::{ExecutorId, ID_BYTES_MAX, TaskId};
 use tepui_core::model::CommandInfo;
 use tepui_workload::{ContainerKind, Fetch, Needs, TaskSpec};
 
-/// `ct:DUE:NUMBER:NAME:ARGUMENTS`. The arguments are shortened to what an id may contain.
+/// Builds the task id `ct:DUE:NUMBER:NAME:ARGUMENTS`. The arguments are reduced to the characters
+/// and length that an id allows.
 pub(super) fn task_id(job: &Job, run: &Run, number: u32) -> TaskId {
     let mut text = format!("ct:{}:{number}:{}:", run.due.0, job.name);
     let room = ID_BYTES_MAX - text.len();
@@ -31,7 +32,7 @@ fn without_logins(arguments: &str) -> String {
     words.collect()
 }
 
-/// The job that a task's id names.
+/// Returns the name of the job in a task's id.
 pub(super) fn job_of(task_id: &TaskId) -> Option<JobName> {
     let rest = task_id.as_str().strip_prefix("ct:")?;
     JobName::new(rest.split(':').nth(2)?).ok()
@@ -55,15 +56,16 @@ impl Job {
         job_of(task_id).is_some_and(|name| name == self.name)
     }
 
-    /// What all tasks of this job have in common, without their command. Rights are checked on it.
+    /// Returns what all tasks of this job have in common, without their command. Permissions are
+    /// checked against this spec.
     #[must_use]
     pub fn outline(&self) -> TaskSpec {
         let mut spec = bare(self);
         spec.command.user.clone_from(&self.user);
         spec.command.environment.clone_from(&self.environment);
-        spec.executor = ExecutorId::new(self.name.as_str())
-            .ok()
-            .filter(|_| !self.executor.is_empty());
+        if !self.executor.is_empty() {
+            spec.executor = ExecutorId::new(self.name.as_str()).ok();
+        }
         spec
     }
 }
@@ -86,9 +88,10 @@ pub(super) fn of(job: &Job, run: &Run, task_id: &TaskId, hostname: &str) -> Task
     spec.command = if !job.executor.is_empty() {
         // Each task has an executor of its own, because the variables differ.
         spec.executor = ExecutorId::new(task_id.as_str()).ok();
-        spec.data = match job.task_data.is_empty() {
-            true => joined(&job.command, &run.arguments).into_bytes(),
-            false => job.task_data.clone().into_bytes(),
+        spec.data = if job.task_data.is_empty() {
+            joined(&job.command, &run.arguments).into_bytes()
+        } else {
+            job.task_data.clone().into_bytes()
         };
         CommandInfo::shell(&joined(&job.executor, &job.executor_flags))
     } else if let Some((file, line)) = download(&job.command) {
@@ -105,14 +108,17 @@ pub(super) fn of(job: &Job, run: &Run, task_id: &TaskId, hostname: &str) -> Task
     spec.secrets.variables.retain(|name, _| is_free(name));
     let own = job.environment.iter().filter(|(name, _)| is_free(name));
     spec.command.environment = own.cloned().collect();
-    (spec.command.environment).extend(fixed.map(|(name, value)| (name.to_string(), value)));
+    spec.command
+        .environment
+        .extend(fixed.map(|(name, value)| (name.to_string(), value)));
     spec
 }
 
 fn joined(line: &str, more: &str) -> String {
-    match more.is_empty() {
-        true => line.to_string(),
-        false => format!("{line} {more}"),
+    if more.is_empty() {
+        line.to_string()
+    } else {
+        format!("{line} {more}")
     }
 }
 
@@ -137,11 +143,15 @@ fn download(command: &str) -> Option<(Fetch, String)> {
     Some((file, joined(&format!("./{name}"), rest)))
 }
 
-/// A program that runs without a shell, or the image's entry point.
+/// Builds the command for a program that runs without a shell, or for the image's entry point.
 fn program(job: &Job, run: &Run) -> CommandInfo {
     let value = job.command.trim();
-    let is_docker = (job.container.as_ref()).is_some_and(|one| one.kind == ContainerKind::Docker);
-    // Docker supplies `argv[0]` itself, and users who know Mesos list it.
+    let is_docker = job
+        .container
+        .as_ref()
+        .is_some_and(|one| one.kind == ContainerKind::Docker);
+    // Add `argv[0]` unless it is there already: Docker supplies it, and users who know Mesos list
+    // it themselves.
     let is_name = |first: &String| first == value || value.rsplit('/').next() == Some(first);
     let has_name = value.is_empty() || is_docker || job.arguments.first().is_some_and(is_name);
     let name = (!has_name).then(|| value.to_string());

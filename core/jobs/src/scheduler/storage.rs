@@ -37,12 +37,14 @@ pub(super) fn put_settings(term: u64, size: DefaultSize, step: &mut Step) {
     put(SETTINGS.into(), Some(&(term, size)), step);
 }
 
-/// What the leader of `term` has stored with [`crate::Request::StoreSettings`].
+/// Returns the default size that the leader of `term` stored with
+/// [`crate::Request::StoreSettings`].
 #[must_use]
 pub fn stored_default_size(entries: &Entries, term: u64) -> Option<DefaultSize> {
     let (stored_in, size): (u64, DefaultSize) = wire::decode(entries.get(SETTINGS)?).ok()?;
-    // A leader of the previous release stores none, and leaves those of its predecessor.
-    (stored_in == term).then_some(size)
+    // Check the term, because a leader of the previous release stores no settings and leaves older
+    // ones in place.
+    if stored_in == term { Some(size) } else { None }
 }
 
 pub(super) fn put_state(status: &JobStatus, step: &mut Step) {
@@ -54,7 +56,7 @@ pub(super) fn put_record(name: &JobName, number: u64, record: &Record, step: &mu
     put(record_key(name, number), Some(record), step);
 }
 
-/// About what a record counts against the limit of the store.
+/// Returns the approximate size of a record, as counted against the store's limit.
 pub(super) fn cost_of(name: &JobName, record: &Record) -> u64 {
     cost(name.as_str(), &[]) + wire::encoded_len(record) as u64
 }
@@ -85,7 +87,8 @@ pub(super) fn delete_job(status: &JobStatus, step: &mut Step) {
     }
 }
 
-/// The first letter gives the number of digits, so that the keys are in the order of the numbers.
+/// Builds the key of a result. A letter before the number encodes its number of digits, so that
+/// keys sort numerically.
 fn record_key(name: &JobName, number: u64) -> String {
     let digits = char::from(b'a' + number.checked_ilog10().unwrap_or(0) as u8);
     format!("result/{name}/{digits}{number}")
@@ -117,13 +120,15 @@ impl Jobs {
             let task_id = TaskId::new(key).map_err(|error| malformed(&error))?;
             let task: Unwanted = wire::decode(value)?;
             if task.is_reachable {
-                (self.kills).add(task_id.clone(), task.agent_id.clone(), self.now.mono);
+                self.kills
+                    .add(task_id.clone(), task.agent_id.clone(), self.now.mono);
             }
             self.leftovers.load_task(task_id, task);
         }
         for (key, value) in below(entries, "deleted/") {
             let name = JobName::new(key).map_err(|error| malformed(&error))?;
-            (self.leftovers).load_ids(name, wire::decode(value)?, self.now.mono);
+            self.leftovers
+                .load_ids(name, wire::decode(value)?, self.now.mono);
         }
         let mut states = below(entries, "state/");
         for (key, value) in below(entries, "job/") {
@@ -167,9 +172,11 @@ impl Jobs {
         self.index(&status);
         let now = self.now.wall;
         let is_due = status.next_run().is_some_and(|next| next <= now);
-        let wake = is_due
-            .then_some(now)
-            .or_else(|| edit::next_wake(&status, now, false));
+        let wake = if is_due {
+            Some(now)
+        } else {
+            edit::next_wake(&status, now, false)
+        };
         self.agenda.set(&status.job.name, wake);
         self.table.insert(status.job.name.clone(), Arc::new(status));
     }

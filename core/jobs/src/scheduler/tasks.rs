@@ -12,15 +12,16 @@ use tepui_core::time::Time;
 use tepui_core::timers::Timers;
 
 /// An agent that has not reported on a task this long after the launch is used last. The time is
-/// short because a false alarm costs nothing, and each launch on a silent agent holds up a job.
+/// short because a false alarm costs nothing, while each launch on an unresponsive agent delays a
+/// job.
 const SLOW_AFTER: Duration = Duration::from_millis(500);
 /// The agent enforces the time limit. The scheduler sends a kill this much later, for executors
 /// that do not.
 const KILL_MARGIN: Duration = Duration::from_secs(2);
-/// This long after its time limit, a task on an unreachable agent is taken to have ended.
+/// This long after its time limit, a task on an unreachable agent is assumed to have stopped.
 const END_MARGIN: Duration = Duration::from_secs(10);
 /// The time limit counts from the start of the command. If no start was reported, the agent is
-/// taken to need at most this long for files and images.
+/// assumed to need at most this long to fetch files and images.
 const START_MAX: Duration = Duration::from_secs(600);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -28,7 +29,7 @@ pub(super) struct Task {
     pub(super) name: JobName,
     pub(super) agent_id: AgentId,
     pub(super) phase: Phase,
-    /// Whether the scheduler kills it because of its time limit.
+    /// Whether the scheduler is killing the task because it exceeded its time limit.
     pub(super) is_overdue: bool,
     is_slow: bool,
     since: Time,
@@ -64,8 +65,11 @@ impl Tasks {
         if attempt.started.is_some() {
             task.running_since.get_or_insert(now);
         }
-        let is_unreachable = run.phase == Phase::Unreachable;
-        task.unreachable_since = is_unreachable.then(|| task.unreachable_since.unwrap_or(now));
+        if run.phase == Phase::Unreachable {
+            task.unreachable_since.get_or_insert(now);
+        } else {
+            task.unreachable_since = None;
+        }
         match task.limit_end(job, run) {
             Some(at) => self.limits.set(task_id.clone(), at),
             None => self.limits.cancel(task_id),

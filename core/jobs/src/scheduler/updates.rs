@@ -12,17 +12,22 @@ use tepui_core::model::{Reason, TaskState, TaskStatus};
 
 /// How many characters of a status update's message are stored.
 const MESSAGE_MAX: usize = 240;
-/// The most launches in the first question after a subscription. The driver asks about the rest.
-const FIRST_QUESTION_MAX: usize = 1_000;
+/// The maximum number of launches in the first reconciliation after a subscription. The driver
+/// reconciles the rest.
+const FIRST_RECONCILIATION_MAX: usize = 1_000;
 
 impl Jobs {
-    /// The master reports a lost launch only when it is asked by id. The driver does that after a
-    /// second, which leaders that change quickly never reach, while the launch holds up its job.
-    pub(super) fn ask_about_launches(&self, step: &mut Step) {
-        let launched = (self.tasks.iter()).filter(|(_, task)| task.phase == Phase::Launched);
+    /// Reconciles the tasks that are launched but not yet running. The master reports a lost launch
+    /// only when queried by id. The driver does that after a second, but leaders that change
+    /// quickly never get that far, and the launch would block its job.
+    pub(super) fn reconcile_launches(&self, step: &mut Step) {
+        let launched = self
+            .tasks
+            .iter()
+            .filter(|(_, task)| task.phase == Phase::Launched);
         let ids = launched.map(|(task_id, task)| (task_id.clone(), Some(task.agent_id.clone())));
-        let tasks: Vec<_> = ids.take(FIRST_QUESTION_MAX).collect();
-        // An empty list would ask about all tasks.
+        let tasks: Vec<_> = ids.take(FIRST_RECONCILIATION_MAX).collect();
+        // An empty list would reconcile all tasks.
         if !tasks.is_empty() {
             step.call(Call::Reconcile { tasks });
         }
@@ -76,7 +81,9 @@ impl Jobs {
             Phase::Unreachable => "The time limit passed while the agent was unreachable",
             Phase::AwaitingReport => "The time limit passed before the result was reported",
             Phase::Queued { .. } | Phase::Launched | Phase::Running => {
-                return (self.kills).add(task_id.clone(), Some(task.agent_id), self.now.mono);
+                return self
+                    .kills
+                    .add(task_id.clone(), Some(task.agent_id), self.now.mono);
             }
         };
         self.edit(&task.name, step, |edit| {
@@ -96,9 +103,10 @@ impl Jobs {
         step: &mut Step,
     ) {
         let known = self.leftovers.task(task_id);
-        let agent_id = (agent_id.cloned()).or_else(|| known?.agent_id.clone());
+        let agent_id = agent_id.cloned().or_else(|| known?.agent_id.clone());
         if is_reachable {
-            (self.kills).add(task_id.clone(), agent_id.clone(), self.now.mono);
+            self.kills
+                .add(task_id.clone(), agent_id.clone(), self.now.mono);
         }
         let task = Unwanted {
             agent_id,
@@ -119,20 +127,26 @@ impl Jobs {
             return;
         }
         let name = spec::job_of(task_id);
-        // Scheduled times that have waited for this task get their results while it still counts.
-        name.as_ref().map(|name| self.edit(name, step, |_| ()));
-        match state.is_over() {
-            true => self.leftovers.remove_task(task_id, step),
-            false => self.abandon(task_id, agent_id, state != TaskState::Unreachable, step),
+        // Advance the job before and after the change, so that scheduled times that waited for this
+        // task get their results while it still blocks them.
+        if let Some(name) = &name {
+            self.edit(name, step, |_| ());
         }
-        name.map(|name| self.edit(&name, step, |_| ()));
+        if state.is_over() {
+            self.leftovers.remove_task(task_id, step)
+        } else {
+            self.abandon(task_id, agent_id, state != TaskState::Unreachable, step)
+        }
+        if let Some(name) = &name {
+            self.edit(name, step, |_| ());
+        }
     }
 }
 
-/// Whether the status is the proof that the agent never received the task. Agents keep the updates
-/// of a task until they are acknowledged, so a task that ran would be known.
+/// Whether the status proves that the agent never received the task. Agents keep a task's updates
+/// until they are acknowledged, so they would know a task that ran.
 ///
-/// `UNKNOWN` is no such proof: it is the answer for an agent that no longer exists.
+/// `UNKNOWN` proves nothing: it is the master's response for an agent that no longer exists.
 fn is_undelivered(status: &TaskStatus) -> bool {
     let is_not_on_agent = status.reason == Some(Reason::Reconciliation)
         && status.message.ends_with("unknown to the agent");
@@ -151,7 +165,8 @@ fn end_of(status: &TaskStatus, is_overdue: bool) -> AttemptEnd {
     };
     let message_has_exit =
         status.message.contains("with status ") || status.message.contains("with signal ");
-    // If the executor has died, the message has its status, and the command's is unknown.
+    // If the executor died, the message contains the executor's exit status, and the command's is
+    // unknown.
     let is_of_command = status.reason != Some(Reason::ExecutorTerminated);
     let has_exit = status.state == S::Finished || (message_has_exit && is_of_command);
     AttemptEnd {

@@ -1,4 +1,4 @@
-//! What users see of guarded deployments and of scaling by load.
+//! The public types for rollouts and autoscaling.
 
 use super::DeploymentId;
 use crate::definition::Version;
@@ -7,87 +7,90 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::time::Wall;
 
-/// What a user does to a deployment that runs.
+/// A user's command to a running deployment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Control {
     /// No further task is replaced, and no further step begins.
     Pause,
-    /// Ends a pause. Deadlines begin again.
+    /// Continues a paused deployment, and restarts its deadlines.
     Resume,
-    /// Lets the apps of the current step go on after their canaries.
+    /// Promotes the canaries of the apps in the current step, so that their rolling updates
+    /// continue.
     Promote {
-        /// Whether to do so even if a canary does not serve.
+        /// Whether to promote even if a canary is not ready.
         force: bool,
     },
 }
 
-/// Where an app is in its deployment.
+/// The phase of an app's deployment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// Not all canaries serve yet.
+    /// Not all canaries are ready yet.
     Canaries,
-    /// All canaries serve.
+    /// All canaries are ready.
     AwaitingPromotion,
     /// A user has paused the deployment.
     Paused,
-    /// Tasks are started and replaced by the upgrade strategy.
+    /// Tasks are being started and replaced according to the upgrade strategy.
     Rolling,
-    /// The deployment undoes another one.
-    Returning,
+    /// The deployment rolls back another one.
+    RollingBack,
 }
 
-/// An app in a deployment that is guarded, paused or returning.
+/// The progress of an app in a deployment that has `rollout` settings, is paused or is a rollback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RolloutView {
     /// The phase.
     pub phase: Phase,
     /// How many canaries are needed; 0 after the promotion.
     pub canaries: usize,
-    /// How many of them serve.
-    pub canaries_serving: usize,
-    /// The time until the deployment fails, unless a further task serves.
+    /// How many canaries are ready.
+    pub canaries_ready: usize,
+    /// The time until the deployment fails, unless another task becomes ready.
     pub time_left: Option<Duration>,
-    /// The time until the deployment is promoted by itself.
+    /// The time until the deployment is promoted automatically.
     pub promotes_in: Option<Duration>,
 }
 
-/// How a deployment has ended for an app, if not with success.
+/// How an unsuccessful deployment ended for an app.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// It made no progress, and the app keeps the new definition.
+    /// The deployment failed, and the app keeps the new definition.
     Failed,
-    /// It made no progress, and the app returns to this version.
+    /// The deployment failed, and the app was rolled back to this version.
     Reverted(Version),
-    /// A user has ended it.
+    /// A user cancelled the deployment.
     Cancelled,
-    /// A user has replaced it or rolled it back.
+    /// A user replaced the deployment with another one, or rolled it back.
     Superseded,
 }
 
 /// The last deployment of an app that did not succeed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Setback {
+#[serde(rename = "Setback")]
+pub struct FailedDeployment {
     /// The deployment.
     pub deployment: DeploymentId,
-    /// The version that it deployed.
+    /// The version that the deployment tried to roll out.
     pub version: Version,
-    /// How it ended.
+    /// How the deployment ended.
     pub outcome: Outcome,
-    /// The cause, in sentences.
+    /// The cause, as complete sentences for users.
     pub why: String,
-    /// When it ended.
+    /// When the deployment ended.
     pub at: Wall,
-    /// The deployment that took its place.
+    /// The deployment that replaced this one or rolled it back.
     pub successor: Option<DeploymentId>,
-    /// The last version that it has led to. Later ones are changes by users.
+    /// The last version that resulted from this deployment or its rollback. Later versions are new
+    /// changes by users.
     pub settled: Version,
-    /// Whether a user has since sent the definition that the app has now.
+    /// Whether a user has dismissed the warning, by submitting the app's current definition again.
     #[serde(default)]
     pub is_dismissed: bool,
 }
 
-impl Setback {
-    /// Whether it still describes an app whose latest version is `latest`.
+impl FailedDeployment {
+    /// Whether this record still applies to an app whose latest version is `latest`.
     #[must_use]
     pub fn is_current(&self, latest: Version) -> bool {
         latest <= self.settled && !self.is_dismissed
@@ -99,19 +102,19 @@ impl Setback {
 pub struct Traffic {
     /// Requests per 1,000 seconds.
     pub rate_milli: u64,
-    /// The requests and connections that are in progress or wait.
+    /// The number of requests and connections that are in progress or queued.
     pub open: u64,
 }
 
 /// The load of an app with [`crate::Autoscale`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoadView {
-    /// Whether it has no instances until the next request.
+    /// Whether the app is scaled to zero until the next request.
     pub is_sleeping: bool,
-    /// The average use of its measured tasks, in thousandths of a CPU.
+    /// The average CPU usage of the measured tasks, in thousandths of a CPU.
     pub cpu_milli: Option<u64>,
-    /// Its requests per 1,000 seconds.
+    /// The app's requests per 1,000 seconds.
     pub rate_milli: Option<u64>,
-    /// Why it has its number of instances.
+    /// Explains the current number of instances.
     pub sentence: String,
 }

@@ -12,13 +12,13 @@ use serde::{Deserialize, Serialize};
 pub struct DeploymentId(Arc<str>);
 
 impl DeploymentId {
-    /// Any text is accepted, to look a deployment up.
+    /// Wraps any string without validating it, so that a deployment can be looked up.
     #[must_use]
     pub fn new(text: &str) -> DeploymentId {
         DeploymentId(Arc::from(text))
     }
 
-    /// The text.
+    /// The id as a string.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
@@ -31,14 +31,14 @@ impl fmt::Display for DeploymentId {
     }
 }
 
-/// The plan that leads from one wanted state to the next. It never changes.
+/// The immutable plan that leads from one desired state to the next.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Deployment {
     /// The id.
     pub id: DeploymentId,
     /// The version that it deploys.
     pub version: Version,
-    /// The steps in order. The actions of one step run side by side. No step is empty.
+    /// The steps in order. The actions of one step run concurrently. No step is empty.
     pub steps: Vec<Vec<Action>>,
     /// The apps that it changes and locks, ordered by id.
     pub apps: Vec<AppDifference>,
@@ -56,10 +56,13 @@ pub struct AppDifference {
 }
 
 impl AppDifference {
-    /// Whether the app is a pod. No change turns one kind into the other.
+    /// Whether the app is a pod. A change never turns an app into a pod, or the reverse.
     #[must_use]
     pub fn is_pod(&self) -> bool {
-        (self.before.iter().chain(&self.after)).any(|one| one.app.pod.is_some())
+        self.before
+            .iter()
+            .chain(&self.after)
+            .any(|definition| definition.app.pod.is_some())
     }
 }
 
@@ -81,7 +84,7 @@ pub enum ActionKind {
     Stop,
     /// Starts or kills tasks until the wanted number is healthy and ready.
     Scale,
-    /// Also replaces outdated tasks, by the upgrade strategy.
+    /// Like `Scale`, and also replaces outdated tasks according to the upgrade strategy.
     Restart,
 }
 
@@ -107,6 +110,6 @@ pub struct DeploymentView {
     pub step: usize,
     /// The latest results of readiness checks in the current step, with their apps.
     pub readiness: Vec<(PathId, ReadinessResult)>,
-    /// Whether a user has paused it.
+    /// Whether a user has paused the deployment.
     pub is_paused: bool,
 }

@@ -8,10 +8,11 @@ use serde::{Deserialize, Serialize};
 use tepui_core::ids::TaskId;
 use thiserror::Error;
 
-/// One broken rule.
+/// One validation error.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Problem {
-    /// The place in Marathon's JSON, such as `/healthChecks(0)/portIndex`; `/` for the whole.
+    /// The path in Marathon's JSON, such as `/healthChecks(0)/portIndex`; `/` for the whole
+    /// document.
     pub path: String,
     /// What is wrong.
     pub message: String,
@@ -30,7 +31,7 @@ impl Problem {
         }
     }
 
-    /// The same problem, seen from an object that has this one at `prefix`.
+    /// Prepends `prefix` to the path, for an object that is nested in another one.
     #[must_use]
     pub fn under(mut self, prefix: &str) -> Problem {
         if self.path == "/" && !prefix.is_empty() {
@@ -40,7 +41,8 @@ impl Problem {
         self
     }
 
-    /// For a request with several apps: the index of the app, and the problem as seen from it.
+    /// For a request with several apps, returns the index of the app, and the problem with its path
+    /// relative to that app.
     #[must_use]
     pub fn in_list(&self) -> Option<(usize, Problem)> {
         let (index, path) = self.path.strip_prefix("/(")?.split_once(')')?;
@@ -49,58 +51,59 @@ impl Problem {
     }
 }
 
-/// Why a request was rejected. The texts are the `message` that Marathon's clients expect.
+/// Why a request was rejected. `Display` gives the `message` that Marathon's clients expect.
 #[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
 pub enum Error {
-    /// 422.
+    /// The request is invalid (HTTP 422).
     #[error("Object is not valid")]
     Invalid(Vec<Problem>),
-    /// 404.
+    /// The object does not exist (HTTP 404).
     #[error("App '{0}' does not exist")]
     NoApp(PathId),
-    /// 404.
+    /// The object does not exist (HTTP 404).
     #[error("App '{0}' does not exist in version {1}")]
     NoAppVersion(PathId, Version),
-    /// 404.
+    /// The object does not exist (HTTP 404).
     #[error("Group '{0}' does not exist")]
     NoGroup(PathId),
-    /// 404.
+    /// The object does not exist (HTTP 404).
     #[error("Group '{0}' does not exist in version {1}")]
     NoGroupVersion(PathId, Version),
-    /// 404.
+    /// The object does not exist (HTTP 404).
     #[error("Task '{0}' does not exist")]
     NoTask(TaskId),
-    /// 404.
+    /// The object does not exist (HTTP 404).
     #[error("DeploymentPlan {0} does not exist")]
     NoDeployment(DeploymentId),
-    /// 409.
+    /// The object already exists (HTTP 409).
     #[error("An app with id [{0}] already exists.")]
     AppExists(PathId),
-    /// 409.
+    /// The object already exists (HTTP 409).
     #[error("Group {0} is already created. Use PUT to change this group.")]
     GroupExists(PathId),
-    /// 409, with the ids of the deployments.
+    /// These deployments lock the affected apps (HTTP 409).
     #[error(
         "App is locked by one or more deployments. Override with the option '?force=true'. \
          View details at '/v2/deployments/<DEPLOYMENT_ID>'."
     )]
     Locked(Vec<DeploymentId>),
-    /// 403.
+    /// The limit on running deployments is reached (HTTP 403).
     #[error(
         "Max number ({0}) of running deployments is achieved. Wait for existing deployments to \
          complete or cancel one using force=true parameter."
     )]
     TooManyDeployments(usize),
-    /// 403: the caller lacks the permission for something that is [`Affected`](super::Affected).
+    /// The caller lacks the permission for something that is [`Affected`](super::Affected) (HTTP
+    /// 403).
     #[error("{0}")]
     Forbidden(String),
-    /// 404.
+    /// The object does not exist (HTTP 404).
     #[error("Volume '{0}' does not exist")]
     NoVolume(String),
 }
 
 impl Error {
-    /// One broken rule.
+    /// Creates an [`Error::Invalid`] with a single problem.
     pub fn invalid(path: impl Into<String>, message: impl Into<String>) -> Error {
         Error::Invalid(alloc::vec![Problem::new(path, message)])
     }

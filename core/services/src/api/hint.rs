@@ -1,14 +1,14 @@
-//! Remarks on a request that is valid, but probably not meant.
+//! Warnings about a request that is valid, but probably not what the user intended.
 
 use crate::definition::PathId;
 use alloc::string::String;
 use serde::{Deserialize, Serialize};
 
-/// One remark on a request.
+/// One warning about a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Hint {
-    /// Begins with the ID of an app or a group, and a colon.
+    /// The warning. It starts with the ID of an app or a group, and a colon.
     pub text: String,
     /// Set if `text` names an app that the caller may not be allowed to see.
     #[serde(skip)]
@@ -20,7 +20,7 @@ pub struct Hint {
 pub struct OtherApp {
     /// The app's ID.
     pub id: PathId,
-    /// The hint without that ID.
+    /// The text of the hint without that ID.
     pub anonymous_text: String,
 }
 

@@ -12,7 +12,7 @@ mod task;
 mod views;
 mod volume;
 
-pub use adaptive::{Control, LoadView, Outcome, Phase, RolloutView, Setback, Traffic};
+pub use adaptive::{Control, FailedDeployment, LoadView, Outcome, Phase, RolloutView, Traffic};
 pub use deployment::{Action, ActionKind, AppDifference, Deployment, DeploymentId, DeploymentView};
 pub use error::{Error, Problem};
 pub use hint::{Hint, OtherApp};

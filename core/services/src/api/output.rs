@@ -12,9 +12,9 @@ use tepui_core::time::Wall;
 /// What the scheduler passes to its driver.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Output {
-    /// Something happened at this time.
+    /// An event, with the time at which it happened.
     Event(Wall, Event),
-    /// A check to make.
+    /// A probe that the driver must send.
     Probe(Probe),
 }
 
@@ -55,7 +55,7 @@ pub enum Event {
     HealthChecksRemoved(Arc<Definition>),
     /// `group_change_success`.
     GroupChanged(PathId, Version),
-    /// `deployment_info`: the step with this index begins.
+    /// `deployment_info`: the step with this index has started.
     StepStarted(Arc<Deployment>, usize),
     /// `deployment_step_success`.
     StepSucceeded(Arc<Deployment>, usize),
@@ -89,7 +89,7 @@ pub enum Event {
         /// The payload.
         data: Arc<[u8]>,
     },
-    /// `volume_deleted_event`, which Marathon does not have. If the agent is away, it deletes the
+    /// `volume_deleted_event`, which Marathon does not have. If the agent is absent, it deletes the
     /// data when it returns.
     VolumeDeleted(Arc<Deletion>),
 }

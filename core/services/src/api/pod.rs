@@ -15,19 +15,19 @@ use tepui_workload::CheckResult;
 /// What was last reported about one container of an instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContainerStatus {
-    /// Users see [`Task::container_state`].
+    /// The reported state. Users see [`Task::container_state`] instead.
     pub state: TaskState,
     /// When `state` last changed.
     pub since: Wall,
-    /// The message of the status with which it ended.
+    /// The message of the container's terminal status.
     pub message: String,
     /// The last result of its check.
     pub check: Option<CheckResult>,
 }
 
 impl Task {
-    /// The instance of which the master's task is a container, or else the same id. The container
-    /// `db` of `shop.UUID` is the task `shop.UUID_db`.
+    /// Maps the Mesos task id of a pod's container to the id of its instance, and returns any other
+    /// id unchanged. The container `db` of the instance `shop.UUID` has the task id `shop.UUID_db`.
     #[must_use]
     pub fn instance_of(task_id: &TaskId) -> TaskId {
         let text = task_id.as_str();
@@ -38,12 +38,12 @@ impl Task {
         instance.unwrap_or_else(|| task_id.clone())
     }
 
-    /// Whether the tasks of a container with this name have valid ids.
+    /// Whether a container with this name in `pod` would get a valid task id.
     pub(crate) fn fits_container(pod: &PathId, name: &str) -> bool {
         TaskId::new(&format!("{}.{}_{name}", pod.flat(), UpdateId([0; 16]))).is_ok()
     }
 
-    /// The definition and the master's task for each of [`Task::containers`].
+    /// Returns the definition and the Mesos task id of each of [`Task::containers`].
     pub fn members(&self) -> impl Iterator<Item = (&PodContainer, TaskId)> {
         let containers = self
             .definition
@@ -53,11 +53,15 @@ impl Task {
             .flat_map(|pod| &pod.containers);
         containers.map(|own| {
             let id = TaskId::new(&format!("{}_{}", self.id, own.name));
-            (own, id.expect("the pod's rules have checked the name"))
+            (
+                own,
+                id.expect("validation has checked the container's name"),
+            )
         })
     }
 
-    /// The master's tasks that have not been reported as ended: this one, or its containers.
+    /// Returns the ids of the live Mesos tasks: this task's own id, or those of a pod's containers
+    /// that have not stopped.
     #[must_use]
     pub fn mesos_ids(&self) -> Vec<TaskId> {
         if self.containers.is_empty() {
@@ -68,8 +72,8 @@ impl Task {
         live.map(|((_, id), _)| id).collect()
     }
 
-    /// The state that users see of one of [`Task::containers`]. The scheduler kills and gives up
-    /// whole instances, so their state counts then.
+    /// Returns the state that users see for one of [`Task::containers`]. While the whole instance
+    /// is being killed or is unreachable, its live containers show that state too.
     #[must_use]
     pub fn container_state(&self, status: &ContainerStatus) -> TaskState {
         match self.state() {

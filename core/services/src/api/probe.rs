@@ -1,12 +1,13 @@
-//! Checks that the leader makes over the network.
+//! Checks that the leader runs over the network.
 
 use alloc::string::String;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::ids::TaskId;
 
-/// Asks the driver to connect to a task, and to answer with [`super::Request::Probed`]. A driver
-/// that is overloaded may drop a probe: this is not a failure, and the probe is repeated later.
+/// A request to the driver to connect to a task, and to report the result with
+/// [`super::Request::Probed`]. An overloaded driver may drop a probe: that does not count as a
+/// failure, and the probe is retried later.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Probe {
     /// Must be returned with the result.
@@ -45,14 +46,14 @@ pub enum CheckId {
     Readiness,
 }
 
-/// How a probe is made.
+/// The protocol of a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ProbeProtocol {
-    /// Connect.
+    /// Only opens a TCP connection.
     Tcp,
     /// `GET`, without following redirects.
     Http,
-    /// The same over TLS. The certificate is not verified.
+    /// Like `Http`, over TLS. The certificate is not verified.
     Https,
 }
 
@@ -96,6 +97,6 @@ pub struct ReadinessResult {
     pub task_id: TaskId,
     /// Whether the check has passed.
     pub ready: bool,
-    /// Kept only if the check asks for it.
+    /// The last response, if the check has `preserveLastResponse`.
     pub last_response: Option<Response>,
 }

@@ -1,4 +1,4 @@
-//! What users request, and the answers.
+//! The requests that the scheduler accepts, and its replies.
 
 use super::Hint;
 use super::{Control, Deployment, DeploymentId, Error, ProbeResult, Problem, Task, Traffic};
@@ -12,7 +12,7 @@ use tepui_core::access::Rights;
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_workload::{SecretVersions, TaskSpec};
 
-/// A request. One that is rejected changes nothing.
+/// A request to the scheduler. A rejected request changes nothing.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Request {
     /// Changes apps or groups, and starts a deployment. The answer is [`Reply::Changed`].
@@ -32,63 +32,65 @@ pub enum Request {
         /// volumes that no task uses.
         wipe: bool,
     },
-    /// Ends a deployment where it is, and undoes nothing.
+    /// Stops a deployment without undoing it.
     Cancel(DeploymentId),
-    /// Ends the backoff of an app.
+    /// Resets the backoff of an app.
     ResetDelay(PathId),
     /// Stores a URL that receives all events.
     Subscribe(String),
-    /// Removes such a URL, if it is stored.
+    /// Removes a subscribed URL, if it is stored.
     Unsubscribe(String),
     /// Registers a load balancer for 30 seconds. Kills of tasks with ports wait for its
     /// confirmation.
     Balancer {
-        /// Distinguishes it from other load balancers.
+        /// A name that identifies the load balancer.
         name: String,
-        /// Tasks in the state `Killing` to which it sends no new requests.
+        /// The tasks in the state `Killing` that the load balancer no longer sends new requests to.
         removed: Vec<TaskId>,
     },
     /// The result of a [`super::Probe`].
     Probed(ProbeResult),
-    /// The masters' secrets. The driver sends them to each new leader, and after each change.
+    /// The versions of the masters' secrets. The driver sends them to each new leader, and after
+    /// each change.
     Secrets(SecretVersions),
-    /// Like [`Request::Change`], for a caller with limited rights. The driver must check them
+    /// Like [`Request::Change`], for a caller with limited permissions. The driver must check them
     /// against [`crate::Services::affected`] immediately before this step.
     Guarded {
         /// The change.
         change: Change,
         /// Whether to cancel the deployments that lock its apps.
         force: bool,
-        /// Whether only to plan.
+        /// Whether to only validate and plan the change.
         dry_run: bool,
         /// The caller's permissions, for [`crate::Reclaim::ByPermission`].
         #[serde(default)]
         rights: Arc<Rights>,
     },
-    /// For each app, how many of its next tasks go to which agent, whatever its constraints are.
-    /// The simulator uses it for the placed instances of a scenario, and for copies of 0.2.0. It
-    /// is not stored, and no API has it.
+    /// For each app, how many of its next tasks go to which agent, regardless of its constraints.
+    /// The simulator uses this for the placed instances of a scenario, and for exports from release
+    /// 0.2.0. It is not stored, and no API exposes it.
     Prescribe(BTreeMap<PathId, BTreeMap<AgentId, usize>>),
     /// Pauses, resumes or promotes a deployment.
     Control(DeploymentId, Control),
-    /// How many thousandths of a CPU the tasks of [`crate::Services::measured_tasks`] use.
+    /// The CPU usage of the tasks in [`crate::Services::measured_tasks`], in thousandths of a CPU.
     CpuUse(Vec<(TaskId, u64)>),
     /// What a registered load balancer has measured. A request to a sleeping app wakes it.
     Traffic {
         /// The load balancer.
         name: String,
-        /// The apps that it has measured.
+        /// The traffic of each app.
         apps: Vec<(PathId, Traffic)>,
     },
-    /// Returns an app with autoscaling to the instances of its definition.
+    /// Resets an autoscaled app to the number of instances in its definition.
     Rescale(PathId),
-    /// Replaces tasks by ones on other agents, or on the given agents. It holds for 60 seconds.
+    /// Moves each task to the given agent, or to any other one. The request expires after 60
+    /// seconds unless it is repeated.
     Move(Vec<(TaskId, Option<AgentId>)>),
-    /// Makes empty volumes for one instance of an app. The answer is [`Reply::Spare`].
+    /// Creates empty volumes for one instance of an app. The answer is [`Reply::Spare`].
     Spare(PathId, AgentId),
     /// Destroys the volumes with this key, unless a task of their app uses them.
     Wipe(Arc<str>),
-    /// Destroys the volumes that were kept by the removal with this version.
+    /// Destroys the kept volumes of the apps that the change with this version removed.
     WipeRemoved(Version),
     /// Lets an app continue without the volumes with this key, which are kept until they are wiped.
     /// They must be unknown or lost, or belong to an instance that does not run.
@@ -99,12 +101,12 @@ pub enum Request {
     /// Stores the keys of all volumes whose agents report that their data is missing, so that the
     /// masters can export them.
     StoreMissingVolumes(BTreeSet<Arc<str>>),
-    /// Stores [`crate::Services::moving_tasks`], so that the masters can export that their
-    /// successors need room. No leader continues these moves.
+    /// Stores [`crate::Services::moving_tasks`], so that an export shows that their replacements
+    /// need capacity. A new leader does not continue these moves.
     StoreMoves,
 }
 
-/// A change of the wanted state. All of it is applied, or none.
+/// A change to the desired state. It is applied atomically.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Change {
     /// Creates or updates apps.
@@ -118,31 +120,33 @@ pub enum Change {
     DeleteApp(PathId),
     /// Replaces all tasks of an app, by its upgrade strategy.
     Restart(PathId),
-    /// Kills tasks, and lowers the instances of their apps by their number.
+    /// Kills tasks, and scales their apps down by the same number.
     KillAndScale(Selection),
     /// Creates or updates a group.
     Group {
-        /// The wanted state.
+        /// The desired state of the group.
         group: GroupUpdate,
         /// Whether the group must exist.
         mode: Mode,
     },
     /// Multiplies the instances of all apps in a group, rounded up.
     ScaleGroup(PathId, Ratio),
-    /// Returns a group to an earlier version.
+    /// Reverts a group to an earlier version.
     RevertGroup(PathId, Version),
     /// Removes a group with everything in it. The root group is emptied.
     DeleteGroup(PathId),
     /// Cancels a deployment and undoes its changes. Always forced.
     Rollback(DeploymentId),
-    /// What a failed deployment does by itself. Unlike [`Change::Rollback`], it leads to the last
-    /// versions that served, and removes no app.
-    Return(DeploymentId),
-    /// Gives volumes that are kept to their app. If that was removed, it is created again.
+    /// The automatic rollback of a failed deployment. Unlike [`Change::Rollback`], it restores the
+    /// last versions that had ready tasks, and removes no app.
+    #[serde(rename = "Return")]
+    AutoRevert(DeploymentId),
+    /// Attaches kept volumes to their app. If the app was removed, it is created again.
     Attach {
         /// The keys of the volumes.
         volumes: BTreeSet<Arc<str>>,
-        /// The keys of volumes of the app. Their tasks are killed, and they are kept.
+        /// The keys of attached volumes to replace. Their tasks are killed, and the volumes are
+        /// kept.
         replace: BTreeSet<Arc<str>>,
     },
 }
@@ -158,13 +162,13 @@ pub enum Mode {
     Update,
 }
 
-/// The new definition of one app. The id beside it overrides the id in it.
+/// The new definition of one app. The id in [`Change::Apps`] overrides the id in the definition.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum AppChange {
     /// The whole definition.
     Replace(Arc<App>),
-    /// A partial update that the driver could not apply. The request is refused with these
-    /// problems, and with those of its other apps.
+    /// A partial update that the driver could not apply. The request is rejected with these
+    /// problems, together with those of its other apps.
     Invalid(Vec<Problem>),
     /// The current definition with this number of instances.
     Scale(u32),
@@ -172,14 +176,16 @@ pub enum AppChange {
     Revert(Version),
 }
 
-/// The wanted state of a group. A field that is `None` is left as it is.
+/// The desired state of a group. A field that is `None` is left unchanged.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct GroupUpdate {
     /// The group.
     pub id: PathId,
-    /// All apps directly in the group: others are removed. An app may also lie deeper.
+    /// The complete list of the group's own apps: unlisted ones are removed. The list may also
+    /// contain apps of subgroups.
     pub apps: Option<Vec<App>>,
-    /// All groups directly in the group: others are removed. A group may also lie deeper.
+    /// The complete list of direct subgroups: unlisted ones are removed. The list may also contain
+    /// more deeply nested groups.
     pub groups: Option<Vec<GroupUpdate>>,
     /// Apps and groups that are deployed before everything in this group.
     pub dependencies: Option<Vec<PathId>>,
@@ -200,7 +206,7 @@ pub enum Selection {
     App {
         /// The app.
         id: PathId,
-        /// Only those on this host.
+        /// If set, selects only the tasks on this host.
         host: Option<String>,
     },
 }
@@ -217,46 +223,46 @@ pub enum Reply {
     Killed(Vec<Arc<Task>>),
     /// The request has no other result.
     Done,
-    /// The key of the volumes that are being made.
+    /// The key of the volumes that are being created.
     Spare(Arc<str>),
 }
 
 /// The result of a [`Change`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Changed {
-    /// The deployment. If nothing differed, it has no steps, has ended already, and has the
+    /// The deployment. If nothing changed, it has no steps, is already finished, and has the
     /// version that was current before.
     pub deployment: Arc<Deployment>,
     /// For [`Change::Apps`]: the definitions as they are stored now, in the order of the request.
     pub apps: Vec<Arc<Definition>>,
     /// Whether the group, or one of the apps of [`Change::Apps`], did not exist before.
     pub created: bool,
-    /// What is valid in the request, but probably not meant.
+    /// Warnings about things in the request that are valid, but probably unintended.
     pub hints: Vec<Hint>,
-    /// Whether the deployment begins paused, because it continues an upgrade that was paused.
+    /// Whether the deployment starts paused, because it takes over a paused rolling update.
     pub is_paused: bool,
-    /// Whether the request asked for what is stored already.
+    /// Whether the request matched what was already stored.
     pub is_unchanged: bool,
 }
 
-/// Something that a [`Change`] would affect. Its caller needs the permission for it.
+/// Something that a [`Change`] would affect. The caller must have the permission for it.
 #[derive(Clone, Debug)]
 pub enum Affected {
-    /// The change chooses roles. A role has quotas and reservations, which a team must not be able
-    /// to pick or leave.
+    /// The change selects roles. Roles have quotas and reservations, so a team must not be able to
+    /// pick or leave one.
     Roles,
     /// The change creates, changes or removes an app, or cancels its deployment.
     App {
         /// The app.
         id: PathId,
-        /// The outline of its new tasks: of each container, for a pod. Empty if the app is only
-        /// scaled or removed, or its deployment is cancelled.
+        /// The specs of the app's new tasks, with one for each container of a pod. Empty if the app
+        /// is only scaled or removed, or its deployment is cancelled.
         outlines: Vec<TaskSpec>,
     },
 }
 
 impl Change {
-    /// Calls `act` with each whole definition in the change.
+    /// Calls `act` with each complete app definition in the change.
     pub fn each_app(&mut self, act: &mut dyn FnMut(&mut App)) {
         match self {
             Change::Group { group, .. } => group.each_app(act),

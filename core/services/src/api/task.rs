@@ -18,15 +18,15 @@ pub type Tasks = Arc<BTreeMap<TaskId, Arc<Task>>>;
 /// A task, or an instance of a pod, from the moment before its launch until it has ended.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Task {
-    /// `shop_db.UUID` for the app `/shop/db`.
+    /// The task's id, such as `shop_db.UUID` for the app `/shop/db`.
     pub id: TaskId,
     /// The version from which it was launched.
     pub definition: Arc<Definition>,
-    /// Where it runs.
+    /// The agent on which the task runs.
     pub agent: Arc<Agent>,
-    /// One for each of the app's ports that has a host port.
+    /// The assigned host ports: one for each of the app's ports that has a host port.
     pub host_ports: Vec<u16>,
-    /// As the agent has reported them.
+    /// The task's IP addresses, as the agent reported them.
     pub ip_addresses: Vec<String>,
     /// The state in the last status. Users see [`Task::state`].
     pub reported: TaskState,
@@ -34,14 +34,17 @@ pub struct Task {
     pub staged_at: Wall,
     /// When it was first reported as running.
     pub started_at: Option<Wall>,
-    /// One for each health check of `definition`.
+    /// The results of each health check in `definition`.
     pub health: Vec<Health>,
-    /// False while a task that a deployment has launched has not passed its readiness check.
-    pub is_ready: bool,
+    /// Whether the task has passed its readiness check, or does not need to pass one.
+    #[serde(rename = "is_ready")]
+    pub passed_readiness_check: bool,
     /// The last result of the readiness check. It is not stored.
     pub readiness: Option<ReadinessResult>,
-    /// True until a task that needs a [minimum uptime](crate::Config::min_uptime) has reached it.
-    pub is_on_trial: bool,
+    /// True until a task that requires a [minimum uptime](crate::Config::min_uptime) has reached
+    /// it.
+    #[serde(rename = "is_on_trial")]
+    pub awaits_min_uptime: bool,
     /// Set if the task is being killed.
     pub kill: Option<KillCause>,
     /// Set while its agent is unreachable.
@@ -61,20 +64,20 @@ pub struct Task {
     pub reservation: Option<Arc<str>>,
     /// The last result of the app's `check`.
     pub check: Option<CheckResult>,
-    /// One for each container of a pod. `reported` then sums up their states.
+    /// The status of each container of a pod. `reported` then combines their states.
     pub containers: Vec<ContainerStatus>,
 }
 
 /// Why a task is killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KillCause {
-    /// A user has requested it.
+    /// A user requested the kill.
     Requested,
     /// The app has more tasks than it needs.
     Scaled,
     /// The app was removed.
     Removed,
-    /// It is outdated, or it must move.
+    /// The task is outdated, or must move to another agent.
     Replaced,
     /// Its health check has failed too often.
     Unhealthy,
@@ -110,7 +113,8 @@ pub struct Health {
     pub last_success: Option<Wall>,
     /// When the check last failed.
     pub last_failure: Option<Wall>,
-    /// Why it failed then. While `alive` is `None`: why it fails during the grace period.
+    /// The cause of the last failure. While `alive` is `None`, the cause of a failure during the
+    /// grace period.
     pub last_failure_cause: Option<String>,
 }
 
@@ -121,7 +125,8 @@ impl Task {
         &self.definition.app.id
     }
 
-    /// The state that users see. It is `Killing` from the decision to kill the task on.
+    /// The state that users see. It is `Killing` as soon as the scheduler has decided to kill the
+    /// task.
     #[must_use]
     pub fn state(&self) -> TaskState {
         use TaskState::{Killing, Running, Staging, Starting};
@@ -131,22 +136,23 @@ impl Task {
         }
     }
 
-    /// Whether all health checks pass. `None` if there are none, or if none has failed and one has
-    /// no result yet.
+    /// Whether all health checks pass. `None` if the app has no checks, or if none is failing but
+    /// one has no result yet.
     #[must_use]
     pub fn is_healthy(&self) -> Option<bool> {
         let results = || self.health.iter().map(|health| health.alive);
         if results().any(|alive| alive == Some(false)) {
             return Some(false);
         }
+        // `None` sorts before `Some(true)`, so one missing result makes the health unknown.
         results().min().flatten()
     }
 
-    /// Whether the task counts for the upgrade strategy: it runs, is healthy, is ready and is not
-    /// on trial.
+    /// Whether the task counts as ready for the upgrade strategy: it runs, is healthy, and has
+    /// passed its readiness check and its minimum uptime.
     #[must_use]
-    pub fn is_serving(&self) -> bool {
-        self.is_up() && self.is_ready && !self.is_on_trial
+    pub fn is_ready(&self) -> bool {
+        self.is_up() && self.passed_readiness_check && !self.awaits_min_uptime
     }
 
     /// Whether the task runs and passes all its health checks.
@@ -155,15 +161,16 @@ impl Task {
         self.state() == TaskState::Running && is_healthy
     }
 
-    /// The host and the port at which the app's port with this index is reached from outside.
-    /// `None` if that needs the task's own address, and the agent has not reported one.
+    /// Returns the host and port at which the app's port `index` is reachable from outside. `None`
+    /// if that requires the task's own IP address, and the agent has not reported one.
     #[must_use]
     pub fn endpoint(&self, index: usize) -> Option<(&str, u16)> {
         let ports = &self.definition.app.ports;
         match *Port::assigned(ports, &self.host_ports).get(index)? {
             Some(port) => Some((&self.agent.hostname, port)),
             None => {
-                // The addresses are in the order of the networks, and most networks give one.
+                // The addresses are in the order of the networks, assuming one address for each
+                // network.
                 let own = ports[index].network_index(&self.definition.app.network);
                 let address = self.ip_addresses.get(own).or(self.ip_addresses.first())?;
                 Some((address, ports[index].container_port))
@@ -171,7 +178,7 @@ impl Task {
         }
     }
 
-    /// The host of a check with a fixed port.
+    /// Returns the host that a check with a fixed port connects to.
     pub(crate) fn address(&self) -> Option<&str> {
         match self.definition.app.network {
             Network::Named(_) => self.ip_addresses.first().map(String::as_str),

@@ -1,7 +1,7 @@
 //! Snapshots for readers. They share their contents with the scheduler, so they are cheap to take
 //! and can be serialised on another thread.
 
-use super::{DeploymentId, Setback, Tasks};
+use super::{DeploymentId, FailedDeployment, Tasks};
 use crate::definition::{Definition, Version};
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -18,7 +18,7 @@ use tepui_workload::Explanation;
 pub struct AppView {
     /// The latest version.
     pub definition: Arc<Definition>,
-    /// The numbers of its tasks.
+    /// The number of tasks in each state.
     pub counts: Counts,
     /// The tasks that have not ended.
     pub tasks: Tasks,
@@ -26,21 +26,22 @@ pub struct AppView {
     pub deployment: Option<DeploymentId>,
     /// The last task that failed.
     pub last_failure: Option<Arc<Failure>>,
-    /// The instances that it should have now. Only autoscaling makes them differ from those of
-    /// the definition.
+    /// The desired number of instances. It differs from the definition's only with autoscaling.
     pub instances: u32,
-    /// Its last deployment that did not succeed.
-    pub setback: Option<Arc<Setback>>,
-    /// Set from the failure of a restart for a changed secret until that secret is corrected.
+    /// The app's last deployment that did not succeed.
+    pub failed_deployment: Option<Arc<FailedDeployment>>,
+    /// A warning that is set after a restart for a changed secret has failed, until that secret is
+    /// corrected.
     pub secret_warning: Option<String>,
 }
 
-/// What became of the newest versions of an app.
+/// Which of the newest versions of an app have worked.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AppHistory {
-    /// The versions with instances of which no task has ever served, newest first.
-    pub never_served: Vec<Version>,
-    /// The newest of the other versions that differs from the current one.
+    /// The versions that had instances but never a ready task, newest first.
+    pub never_ready: Vec<Version>,
+    /// The version that a rollback deploys: the newest working version that differs from the
+    /// current one.
     pub rollback_to: Option<Version>,
 }
 
@@ -85,7 +86,7 @@ pub struct QueueEntry {
     pub count: usize,
     /// What is left of the backoff; zero if there is none.
     pub delay_left: Duration,
-    /// What happened to the offers. Its sentence also covers backoff and dependencies.
+    /// Why the offers were not used. Its sentence also covers backoff and dependencies.
     pub explanation: Explanation,
 }
 

@@ -11,16 +11,16 @@ use tepui_core::resources::{Role, Scalar};
 use tepui_core::time::Wall;
 use tepui_workload::{Agent, OfferedVolume};
 
-/// What the volumes of one instance are there for.
+/// The state of one instance's volumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VolumeState {
-    /// They belong to an app.
+    /// The volumes belong to an app.
     Attached,
-    /// Their app was removed.
+    /// The volumes' app was removed.
     Kept,
-    /// Other volumes have taken their place.
+    /// Other volumes have replaced these.
     Replaced,
-    /// They were made to be filled and attached.
+    /// The volumes were created empty, to be filled and then attached.
     Spare,
 }
 
@@ -29,78 +29,79 @@ pub enum VolumeState {
 pub struct VolumeView {
     /// The key of the reservation. The volume with the index `N` has the persistence id `KEY.N`.
     pub key: Arc<str>,
-    /// The version with their paths and sizes.
+    /// The version of the app that defines the volumes' paths and sizes.
     pub definition: Arc<Definition>,
-    /// The sizes that they have got, in MiB. Empty until a task has used them.
+    /// The actual sizes of the volumes, in MiB. Empty until a task has used them.
     pub sizes: Vec<Scalar>,
-    /// What they are there for.
+    /// Whether the volumes are attached, kept, replaced or spare.
     pub state: VolumeState,
-    /// Where they are.
+    /// The agent that has the volumes.
     pub agent_id: AgentId,
-    /// `None` while a spare is being made.
+    /// The agent's description; `None` while a spare is being created.
     pub agent: Option<Arc<Agent>>,
-    /// The task that uses them. It may be ending on volumes that are not attached any more.
+    /// The task that uses the volumes. It may still be stopping on volumes that were already
+    /// detached.
     pub task_id: Option<TaskId>,
-    /// Unless they are attached: since when they are kept, and until when.
+    /// The start and the end of the keep time; `None` for attached volumes.
     pub kept: Option<(Wall, Wall)>,
     /// Only [`Retention::Timed`] volumes are deleted at the end of `kept`.
     pub retention: Retention,
-    /// Set if their agent is not in the cluster. It is known only for volumes that an app needs.
+    /// Set if the volumes' agent is not in the cluster. Only known for volumes that an app needs.
     pub absence: Option<Absence>,
 }
 
-/// For how long volumes that belong to no app are kept. All but `Timed` ones stay until a user
-/// wipes them or takes them back.
+/// How long unattached volumes are kept. Except with `Timed`, they stay until a user wipes or
+/// undeletes them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Retention {
-    /// Until the end of their keep time.
+    /// The volumes are deleted at the end of their keep time.
     #[default]
     Timed,
-    /// Without an end.
+    /// The volumes never expire.
     Indefinite,
-    /// The masters were rescued from a backup, and no offer has shown these volumes since. It has
-    /// the end of their keep time in the backup, if they had one.
+    /// The masters were rescued from a backup, and no offer has shown these volumes since. Contains
+    /// the end of their keep time from the backup, if they had one.
     Unverified(Option<Wall>),
-    /// They may have been used after the backup. Their app waits until a user decides.
+    /// The volumes may have been used after the backup. Their app waits until a user decides.
     Disputed,
-    /// Their app has continued without them while their agent was away.
+    /// The app continued without the volumes while their agent was absent.
     Lost,
-    /// They were lost, and their agent has returned at this time.
+    /// The volumes were `Lost`, and their agent returned at this time.
     Returned(Wall),
 }
 
-/// The volumes of one instance that an agent has, and for which no definition is stored.
+/// The volumes of one instance that exist on an agent, but have no stored definition.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StrayView {
     /// The key of the reservation.
     pub key: Arc<str>,
-    /// The app that the key names. It may not exist.
+    /// The app in the key. It may not exist.
     pub app: PathId,
-    /// Where they are.
+    /// The agent that has the volumes.
     pub agent: Arc<Agent>,
     /// The role of the reservation.
     pub role: Role,
-    /// The directories.
+    /// The volumes, as the agent offered them.
     pub volumes: Vec<OfferedVolume>,
-    /// When they were found.
+    /// When the volumes were found.
     pub since: Wall,
     /// Whether their app waits until a user decides about them.
     pub is_disputed: bool,
 }
 
-/// Since when an agent is not in the cluster, and why.
+/// Since when and why an agent has been absent from the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Absence {
-    /// Why.
+    /// The reason for the absence.
     pub kind: AbsenceKind,
-    /// When the master, or else this scheduler, first noticed it.
+    /// When the master noticed the absence, or when this scheduler did if the master gave no time.
     pub since: Wall,
 }
 
 /// Why an agent is not in the cluster. In each case its host can return with its volumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AbsenceKind {
-    /// It does not answer.
+    /// The agent does not respond.
     Unreachable,
     /// An operator has marked it gone.
     Gone,
@@ -108,27 +109,27 @@ pub enum AbsenceKind {
     Removed,
 }
 
-/// An order to delete the volumes of one instance.
+/// A decision to delete the volumes of one instance.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Deletion {
     /// The key of the reservation.
     pub key: Arc<str>,
-    /// The app that had them.
+    /// The app that the volumes belonged to.
     pub app: PathId,
-    /// Their agent.
+    /// The agent that has the volumes.
     pub agent_id: AgentId,
-    /// Its host name; `None` for a spare that was not made yet.
+    /// The agent's host name; `None` for a spare that was not created yet.
     pub host: Option<String>,
     /// Why they are deleted.
     pub cause: DeletionCause,
-    /// When that was decided.
+    /// When the deletion was decided.
     pub at: Wall,
 }
 
-/// All causes for which data is deleted.
+/// All the reasons for which the scheduler deletes data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DeletionCause {
-    /// A user has ordered it.
+    /// A user requested the deletion.
     Wiped,
     /// The keep time has ended.
     Expired,
@@ -167,10 +168,10 @@ impl fmt::Display for DeletionCause {
 pub struct DataWarning {
     /// The app. It may not exist.
     pub app: PathId,
-    /// Whether an instance is down because of it.
+    /// Whether an instance is down because of the problem.
     pub is_critical: bool,
-    /// Since when it holds.
+    /// When the problem started.
     pub since: Wall,
-    /// Sentences that name the host, the time, and the commands that help.
+    /// A description for users, with the host, the time, and the commands that help.
     pub text: String,
 }

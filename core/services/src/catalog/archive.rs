@@ -1,5 +1,5 @@
-//! All stored definitions. One is kept while anything refers to it: its app's list of versions, a
-//! revision, a deployment or a task. Tasks therefore store a version and not a definition.
+//! All stored definitions, with reference counts. A definition is kept while its app's list of
+//! versions, a revision, a deployment or a task refers to it. Tasks therefore store only a version.
 
 use crate::definition::{Definition, PathId, Version};
 use crate::keys::{self, DEFINITION};
@@ -33,7 +33,7 @@ enum Value {
     Decoded(Arc<Definition>),
 }
 
-/// Decoded, so that a flight recording can hide single fields of it.
+/// Serialises the decoded definition, so that a flight recording can hide individual fields.
 impl Serialize for Value {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let definition = match self {
@@ -57,7 +57,8 @@ impl Archive {
         format!("{DEFINITION}{id}@{}", version.0.0)
     }
 
-    /// No definition has a reference yet. The caller restores them.
+    /// Loads all stored definitions with a reference count of zero. The caller restores the
+    /// references.
     pub fn restore(entries: &Entries) -> Result<Archive, DecodeError> {
         let mut apps: BTreeMap<PathId, BTreeMap<Version, Stored>> = BTreeMap::new();
         for (name, bytes) in keys::with_prefix(entries, DEFINITION) {
@@ -102,6 +103,7 @@ impl Archive {
         versions.insert(version, stored);
     }
 
+    /// Returns a definition, and decodes it without caching if necessary.
     pub fn get(&self, id: &PathId, version: Version) -> Option<Arc<Definition>> {
         match &self.apps.get(id)?.get(&version)?.value {
             Value::Encoded(bytes) => wire::decode(bytes).ok(),
@@ -113,7 +115,8 @@ impl Archive {
         self.apps.get_mut(id)?.get_mut(&version)
     }
 
-    /// Decodes a definition once, so that all its users share it. Adds no reference.
+    /// Returns a definition, and caches its decoded form so that all users share it. Adds no
+    /// reference.
     pub fn load(&mut self, id: &PathId, version: Version) -> Result<Arc<Definition>, DecodeError> {
         let stored = self
             .stored(id, version)

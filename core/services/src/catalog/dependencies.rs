@@ -1,8 +1,8 @@
-//! The order in which apps are deployed, and cycles.
+//! Orders apps by their dependencies, and detects cycles.
 //!
-//! An app depends on what it names and on what the groups around it name. A group stands for all
-//! apps in it. A name that matches nothing is ignored. Only the part of the graph that the changed
-//! apps reach is visited, because a new cycle must contain one of them.
+//! An app has its own dependencies and those of its enclosing groups. A dependency on a group means
+//! all apps in that group, and one that matches nothing is ignored. Only the part of the graph that
+//! is reachable from the changed apps is visited, because a new cycle must contain one of them.
 
 use super::{Catalog, Proposal};
 use crate::api::{Error, Problem};
@@ -12,12 +12,12 @@ use alloc::format;
 use alloc::vec;
 use alloc::vec::Vec;
 
-/// The catalog as it is after the proposal.
+/// The dependency graph of the catalog, with the proposal applied.
 struct Graph<'a> {
     catalog: &'a Catalog,
     proposal: &'a Proposal,
     changed: BTreeMap<PathId, Option<&'a App>>,
-    /// `None` while the path is being visited.
+    /// The rank of each visited path; `None` while its visit is in progress.
     ranks: BTreeMap<&'a PathId, Option<u32>>,
 }
 
@@ -27,7 +27,8 @@ struct Visit<'a> {
     highest: u32,
 }
 
-/// The ranks of the proposal's apps.
+/// Returns the rank of each app in the proposal, which is higher than the ranks of its
+/// dependencies. Fails if there is a cycle.
 pub(super) fn ranks(catalog: &Catalog, proposal: &Proposal) -> Result<Vec<u32>, Error> {
     let apps = proposal.apps.iter();
     let changed = apps.map(|app| (app.id.clone(), app.after.as_ref().map(|after| &*after.app)));
@@ -37,6 +38,7 @@ pub(super) fn ranks(catalog: &Catalog, proposal: &Proposal) -> Result<Vec<u32>, 
         changed: changed.collect(),
         ranks: BTreeMap::new(),
     };
+    // Rank the changed groups only to detect cycles in their dependencies.
     for (group, _) in &proposal.groups_before {
         graph.rank(group)?;
     }
@@ -53,6 +55,8 @@ impl<'a> Graph<'a> {
         self.changed.get(id).copied().unwrap_or_else(stored)
     }
 
+    /// Returns what `path` directly depends on: for an app, its own and inherited dependencies, and
+    /// for a group, all apps in it.
     fn edges(&self, path: &PathId) -> Vec<&'a PathId> {
         let Some(app) = self.app(path) else {
             let stored = self
@@ -71,8 +75,8 @@ impl<'a> Graph<'a> {
         app.dependencies.iter().chain(inherited).collect()
     }
 
-    /// The number of apps in the longest chain from `start`. Uses no recursion, because a chain may
-    /// have thousands of apps.
+    /// Returns the number of apps in the longest dependency chain from `start`, or an error for a
+    /// cycle. Uses an explicit stack, because a chain may have thousands of apps.
     fn rank(&mut self, start: &'a PathId) -> Result<u32, Error> {
         let mut outermost = Visit {
             path: start,
@@ -86,7 +90,13 @@ impl<'a> Graph<'a> {
                 let Some(done) = stack.pop() else {
                     return Ok(outermost.highest);
                 };
-                let rank = done.highest + u32::from(self.app(done.path).is_some());
+                // A group does not lengthen the chain.
+                let is_app = self.app(done.path).is_some();
+                let rank = if is_app {
+                    done.highest + 1
+                } else {
+                    done.highest
+                };
                 self.ranks.insert(done.path, Some(rank));
                 let top = stack.last_mut().unwrap_or(&mut outermost);
                 top.highest = top.highest.max(rank);
@@ -108,6 +118,7 @@ impl<'a> Graph<'a> {
     }
 }
 
+/// Builds the error for a cycle that was detected by reaching `again` a second time.
 fn cycle(stack: &[Visit<'_>], again: &PathId) -> Error {
     let members: Vec<&str> = stack
         .iter()

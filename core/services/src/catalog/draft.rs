@@ -1,4 +1,4 @@
-//! Collects what a request asks for, and validates each app of it.
+//! Collects the changes of a request, and validates each app in it.
 
 use super::Catalog;
 use crate::Config;
@@ -12,12 +12,13 @@ use alloc::vec::Vec;
 use tepui_core::resources::Scalar;
 use tepui_workload::Constraint;
 
-/// The most problems in one answer.
+/// The maximum number of problems in one response.
 const PROBLEMS_MAX: usize = 1_000;
-/// The compiled size of the new patterns in one request. Their compilation blocks the leader.
+/// The limit on the compiled size of the new patterns in one request. Compiling them blocks the
+/// leader.
 const PATTERN_BYTES_MAX: usize = 24 << 20;
 
-/// The largest size that an app's volume with this index has got, if that is known.
+/// Returns the largest actual size of an app's volume with this index, if that is known.
 type Granted<'a> = &'a dyn Fn(&PathId, usize) -> Option<Scalar>;
 
 /// Changes on top of the catalog. `None` removes an app or a group.
@@ -28,11 +29,12 @@ pub struct Draft<'a> {
     pub(super) apps: BTreeMap<PathId, Option<Wanted>>,
     /// The dependencies of groups.
     pub(super) groups: BTreeMap<PathId, Option<Vec<PathId>>>,
-    /// The groups for which the request sets whether they enforce their role.
+    /// The `enforceRole` values that the request sets for groups.
     pub(super) enforced: BTreeMap<PathId, bool>,
     pub(super) problems: Vec<Problem>,
     pub(super) hints: Vec<String>,
-    /// Whether apps return to earlier versions, whose roles hold whatever their groups enforce.
+    /// Whether apps revert to earlier versions, which keep their roles regardless of what their
+    /// groups enforce.
     pub(super) keeps_roles: bool,
     granted: Granted<'a>,
     pattern_bytes: usize,
@@ -44,9 +46,9 @@ pub(super) struct Wanted {
     pub app: App,
     /// Overrides [`Definition::restarted_at`].
     pub restarted_at: Option<Version>,
-    /// The assigned service ports of the earlier version to which the app returns.
+    /// The assigned service ports of the earlier version to which the app reverts.
     pub reclaimed: Vec<u16>,
-    /// The app's place in the request, for errors.
+    /// The JSON path of the app in the request, for errors.
     pub place: String,
 }
 
@@ -73,14 +75,17 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// The app of an earlier version. Records its assigned ports for [`Self::put`].
+    /// Returns the app of an earlier version, for reverting to it. Records its assigned ports for
+    /// [`Self::put`].
     fn recall(&mut self, earlier: &Definition) -> App {
         let id = &earlier.app.id;
-        (self.reclaimed).insert(id.clone(), earlier.assigned_ports.clone());
+        self.reclaimed
+            .insert(id.clone(), earlier.assigned_ports.clone());
         let current = self.catalog.app(id).map(|current| &**current);
         self.catalog.ports.reclaim(earlier, current)
     }
 
+    /// Converts an earlier version of a group into the update that restores it.
     fn recall_group(&mut self, group: &Group) -> GroupUpdate {
         let all = group.apps.iter().map(|app| self.recall(app));
         let (pods, apps) = all.partition(|app| app.pod.is_some());
@@ -104,6 +109,8 @@ impl<'a> Draft<'a> {
         }
     }
 
+    /// Normalises and validates an app, and adds it to the draft. Problems are collected under the
+    /// JSON path `place`.
     fn put(&mut self, mut app: App, restarted_at: Option<Version>, place: &str) {
         app.normalise();
         self.choose_role(&mut app, place);
@@ -119,17 +126,18 @@ impl<'a> Draft<'a> {
             let message = "The request has too many regular expressions. Use fewer or simpler \
                            ones, or send it in several parts.";
             self.report(Problem::new("/constraints", message), place);
+            // Keep the validation below from compiling these patterns.
             app.constraints.clear();
             app.disk_constraints.clear();
         }
         for problem in app.problems(before, self.config) {
             self.report(problem, place);
         }
-        // An earlier version may name a smaller volume, which then stays as it is.
+        // A revert may specify a smaller volume. That is allowed, and the volume keeps its size.
         let is_recalled = self.reclaimed.contains_key(&app.id);
-        if let Some(problem) = before
-            .filter(|_| !is_recalled)
-            .and_then(|b| app.shrinkage(b, |index| (self.granted)(&app.id, index)))
+        if !is_recalled
+            && let Some(before) = before
+            && let Some(problem) = app.shrinkage(before, |index| (self.granted)(&app.id, index))
         {
             self.report(problem, place);
         }
@@ -189,7 +197,7 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    /// Creates a removed app again. Does nothing if the id is in use.
+    /// Recreates a removed app from its `earlier` definition. Does nothing if the id is in use.
     pub fn revive(&mut self, earlier: &Definition) {
         self.keeps_roles = true;
         if self.catalog.app(&earlier.app.id).is_none() {
@@ -198,6 +206,7 @@ impl<'a> Draft<'a> {
         }
     }
 
+    /// Adds a new version of an app that replaces all its tasks. Does nothing for a suspended app.
     pub fn restart(&mut self, id: &PathId) -> Result<(), Error> {
         let app = &self.existing(id)?.app;
         if app.instances > 0 {
@@ -207,10 +216,15 @@ impl<'a> Draft<'a> {
     }
 
     fn existing_group(&self, id: &PathId) -> Result<(), Error> {
-        let exists = self.catalog.has_group(id).then_some(());
-        exists.ok_or_else(|| Error::NoGroup(id.clone()))
+        if self.catalog.has_group(id) {
+            Ok(())
+        } else {
+            Err(Error::NoGroup(id.clone()))
+        }
     }
 
+    /// Multiplies the instances of all apps in a group by `factor`, rounded up and within each
+    /// app's limits.
     pub fn scale_group(&mut self, id: &PathId, factor: Ratio) -> Result<(), Error> {
         self.existing_group(id)?;
         for definition in self.catalog.apps(id) {
@@ -219,7 +233,9 @@ impl<'a> Draft<'a> {
             if definition.app.every_agent {
                 instances = instances.min(1);
             }
-            if let Some(rules) = definition.app.autoscale.filter(|_| instances > 0) {
+            if instances > 0
+                && let Some(rules) = definition.app.autoscale
+            {
                 instances = rules.bounded(instances);
             }
             self.put(scaled(&definition.app, instances), None, "");
@@ -233,13 +249,18 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    /// Removes a group with its members, except for those that the draft has already.
+    /// Removes a group and its members, except those that are already in the draft.
     fn clear(&mut self, id: &PathId) {
         for (app, _) in id.within(&self.catalog.apps) {
             self.apps.entry(app.clone()).or_insert(None);
         }
         for (group, _) in id.within(&self.catalog.groups) {
-            let emptied = group.is_root().then(Vec::new);
+            // The root group cannot be removed, so it only loses its dependencies.
+            let emptied = if group.is_root() {
+                Some(Vec::new())
+            } else {
+                None
+            };
             self.groups.entry(group.clone()).or_insert(emptied);
         }
     }
@@ -262,7 +283,8 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    /// Each level of the recursion has a longer id, which limits its depth.
+    /// Validates a group and adds it to the draft, with its apps, pods and subgroups. Each level of
+    /// the recursion has a longer id, which limits its depth.
     fn put_group(&mut self, group: &GroupUpdate, place: &str) {
         let id = &group.id;
         // The API would read `/a/versions` as the versions of `/a`.
@@ -306,6 +328,7 @@ impl<'a> Draft<'a> {
         self.remove_unlisted(group);
     }
 
+    /// Whether `id` lies below `group`. Reports a problem if it does not.
     fn is_member(&mut self, group: &PathId, id: &PathId, place: &str) -> bool {
         let is_member = group != id && group.contains(id);
         if !is_member {
@@ -315,6 +338,8 @@ impl<'a> Draft<'a> {
         is_member
     }
 
+    /// Removes the direct members of a group that its update omits. A list that is `None` removes
+    /// nothing.
     fn remove_unlisted(&mut self, group: &GroupUpdate) {
         let id = &group.id;
         let is_child = |other: &PathId| other.ancestors().next() == Some(id.as_str());
@@ -341,7 +366,8 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    /// Undoes a deployment. `groups` has the earlier dependencies of the groups that it changed.
+    /// Restores the state from before a deployment. `groups` and `enforced` contain the previous
+    /// dependencies and `enforceRole` values of the groups that it changed.
     pub fn undo(
         &mut self,
         apps: &[AppDifference],
@@ -358,14 +384,19 @@ impl<'a> Draft<'a> {
                 self.apps.insert(difference.id.clone(), None);
             }
         }
-        // Inner groups come first. A new group stays if later changes have added members to it.
+        // Handle inner groups first. A group that the deployment created stays if later changes
+        // have added members to it.
         for (id, before) in groups.iter().rev() {
             let mut apps = id.within(&self.catalog.apps);
             let mut inner = id.within(&self.catalog.groups).skip(1);
             let is_empty = apps.all(|(app, _)| matches!(self.apps.get(app), Some(None)))
                 && inner.all(|(group, _)| matches!(self.groups.get(group), Some(None)));
-            let emptied = (!is_empty).then(Vec::new);
-            self.groups.insert(id.clone(), before.clone().or(emptied));
+            let dependencies = match before {
+                Some(dependencies) => Some(dependencies.clone()),
+                None if is_empty => None,
+                None => Some(Vec::new()),
+            };
+            self.groups.insert(id.clone(), dependencies);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Groups as trees, now and in earlier versions.
+//! Builds the tree of a group, in its current or an earlier version.
 
 use super::Catalog;
 use crate::api::Error;
@@ -40,7 +40,8 @@ impl Catalog {
         self.group_at(id, self.version()).ok()
     }
 
-    /// The group as it was at `version`, which is one of its own or one of the root.
+    /// Reconstructs the group as it was at `version`, by undoing all later revisions. `version`
+    /// must be a version of this group or of the root.
     pub fn group_at(&self, id: &PathId, version: Version) -> Result<Group, Error> {
         let missing = || Error::NoGroupVersion(id.clone(), version);
         let mut infos: BTreeMap<&PathId, &GroupInfo> = id.within(&self.groups).collect();
@@ -92,8 +93,8 @@ fn empty_group(id: &PathId, info: &GroupInfo) -> Group {
     }
 }
 
-/// Moves each group into its parent, and returns the outermost one. A group sorts before its
-/// members, so the last one is always complete.
+/// Moves each group into its parent, and returns the outermost group. A group sorts before its
+/// members, so the last one in the map already has all its subgroups.
 fn nest(mut groups: BTreeMap<PathId, Group>) -> Option<Group> {
     loop {
         let (id, mut group) = groups.pop_last()?;

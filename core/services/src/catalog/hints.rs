@@ -1,4 +1,4 @@
-//! What is valid in a request, but probably not meant.
+//! Warnings about things in a request that are valid, but probably unintended.
 
 use super::Draft;
 use crate::definition::{App, PathId};
@@ -10,11 +10,12 @@ use alloc::vec::Vec;
 use tepui_core::resources::Role;
 use tepui_workload::VolumeSource;
 
-/// The most hints for one request.
+/// The maximum number of hints for one request.
 const HINTS_MAX: usize = 100;
 
 impl Draft<'_> {
-    /// As Marathon 1.9 does: the app could never start with these roles.
+    /// Replaces `acceptedResourceRoles` by `*` if the scheduler can use none of them, because the
+    /// app could never start. Marathon 1.9 does the same.
     pub(super) fn replace_foreign_roles(&mut self, app: &mut App, role: &Role) {
         let is_foreign = |one: &Role| !one.is_any() && !one.covers(role);
         let Some(first) = app.accepted_roles.first() else {
@@ -41,10 +42,12 @@ impl Draft<'_> {
         hints.take(HINTS_MAX).collect()
     }
 
+    /// The apps that the draft creates or updates.
     fn wanted(&self) -> impl Iterator<Item = &App> {
         self.apps.values().flatten().map(|wanted| &wanted.app)
     }
 
+    /// Returns a hint for each dependency in the draft that matches no app or group.
     fn unknown_dependencies(&self) -> impl Iterator<Item = String> {
         let apps = self.wanted().map(|app| (&app.id, &app.dependencies));
         let groups = self
@@ -61,24 +64,29 @@ impl Draft<'_> {
         })
     }
 
+    /// Returns a hint for each app in the draft that has the same service port as another app.
     fn shared_ports(&self) -> Vec<Hint> {
         let catalog = self.catalog;
         let is_contested = |app: &App| {
             let before = catalog.app(&app.id).into_iter();
-            let own: BTreeSet<u16> = before.flat_map(|one| one.app.service_ports()).collect();
+            let own: BTreeSet<u16> = before
+                .flat_map(|definition| definition.app.service_ports())
+                .collect();
             let mut ports = app.service_ports();
-            ports.any(|port| catalog.ports.users(port) > u32::from(own.contains(&port)))
+            ports.any(|port| {
+                let own_uses = if own.contains(&port) { 1 } else { 0 };
+                catalog.ports.users(port) > own_uses
+            })
         };
-        // Most requests need not look at the other apps.
-        let others = self.wanted().any(is_contested);
-        let others = others
-            .then(|| catalog.apps(&PathId::root()))
-            .into_iter()
-            .flatten()
-            .map(|definition| &*definition.app);
+        // Look at the other apps only if a port is in use elsewhere, which is rare.
         let mut owners: BTreeMap<(u16, bool), &App> = BTreeMap::new();
-        for app in others.filter(|app| !self.apps.contains_key(&app.id)) {
-            owners.extend(app.listened_ports().map(|port| (port, app)));
+        if self.wanted().any(is_contested) {
+            for definition in catalog.apps(&PathId::root()) {
+                let app = &*definition.app;
+                if !self.apps.contains_key(&app.id) {
+                    owners.extend(app.listened_ports().map(|port| (port, app)));
+                }
+            }
         }
         let mut hints = Vec::new();
         for app in self.wanted() {
@@ -113,18 +121,18 @@ fn shared_port(app: &PathId, owner: &PathId, port: u16) -> Hint {
     }
 }
 
-/// A relative `hostPath` beside persistent volumes is meant to name one of them.
+/// Returns a hint for each relative `hostPath` that does not refer to one of the app's persistent
+/// volumes, if it has any.
 fn mounts_beside_volumes(app: &App) -> Vec<String> {
     let persistent = app.persistent_volumes();
+    if persistent.is_empty() || app.pod.is_some() {
+        return Vec::new();
+    }
     let is_beside = |from: &str| {
         let first = from.split('/').find(|part| *part != ".");
         !from.starts_with('/') && persistent.iter().all(|(name, _)| Some(&**name) != first)
     };
-    let volumes = app
-        .container
-        .iter()
-        .flat_map(|one| &one.volumes)
-        .filter(|_| !persistent.is_empty() && app.pod.is_none());
+    let volumes = app.container.iter().flat_map(|one| &one.volumes);
     let hints = volumes.filter_map(|volume| match &volume.source {
         VolumeSource::Host(from) if is_beside(from) => Some(format!(
             "{}: the hostPath {from} names none of its persistent volumes, so what is written to \

@@ -1,8 +1,8 @@
-//! The wanted state: apps and groups, and their earlier versions.
+//! The desired state: apps and groups, and their earlier versions.
 //!
-//! A change has three stages. A [`Draft`] collects and validates what the request asks for. It
-//! becomes a [`Proposal`], which has only the differences. [`Catalog::commit`] applies it and
-//! cannot fail, so a change is never applied in part.
+//! A change has three stages. A [`Draft`] collects and validates the request. It becomes a
+//! [`Proposal`], which contains only the differences. [`Catalog::commit`] applies that and cannot
+//! fail, so a change is never applied in part.
 
 mod archive;
 mod dependencies;
@@ -34,12 +34,12 @@ use tepui_core::wire::{self, DecodeError};
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Catalog {
     apps: BTreeMap<PathId, Listed>,
-    /// Includes the root, and the parent of every app and group.
+    /// All groups, including the root and the parent of every app and group.
     groups: BTreeMap<PathId, GroupInfo>,
     /// The last changes, oldest first.
     revisions: VecDeque<Revision>,
     ports: ServicePorts,
-    /// The sum over all apps.
+    /// The sum of the maximum numbers of instances of all apps.
     instances: usize,
     versions_max: usize,
     pub archive: Archive,
@@ -48,7 +48,7 @@ pub struct Catalog {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Listed {
     definition: Arc<Definition>,
-    /// Oldest first. The last one is that of `definition`.
+    /// The app's history, oldest first. The last entry is the version of `definition`.
     versions: Vec<Version>,
 }
 
@@ -140,7 +140,8 @@ impl Catalog {
         root.map_or_else(Version::default, |root| root.version)
     }
 
-    /// The version of a change at this time.
+    /// Returns the version for a change at the time `now`. It is always later than the last
+    /// version, even if the clock went back.
     pub fn next_version(&self, now: Wall) -> Version {
         Version(now.max(Wall(self.version().0.0 + 1)))
     }
@@ -161,7 +162,7 @@ impl Catalog {
         format!("{sizes:?} {:?} {:?}", self.ports, self.revisions)
     }
 
-    /// The groups whose apps get their role.
+    /// The groups that enforce their role on their apps.
     pub fn enforcing_groups(&self) -> impl Iterator<Item = &PathId> {
         let enforcing = self.groups.iter().filter(|(_, info)| info.enforce_role);
         enforcing.map(|(id, _)| id)
@@ -171,7 +172,7 @@ impl Catalog {
         self.apps.len()
     }
 
-    /// Oldest first.
+    /// Returns the versions in an app's history, oldest first.
     pub fn app_versions(&self, id: &PathId) -> Option<&[Version]> {
         self.apps.get(id).map(|listed| &*listed.versions)
     }
@@ -183,8 +184,13 @@ impl Catalog {
         listed.chain(self.revisions.iter().flat_map(Revision::definitions))
     }
 
-    /// Applies a proposal that was made from the current state, and is not empty.
+    /// Applies and stores a proposal, and records a revision that can undo it. The proposal must be
+    /// based on the current state, and must not be empty.
     pub fn commit(&mut self, proposal: &Proposal, writes: &mut Writes) {
+        debug_assert!(
+            !proposal.is_empty(),
+            "an empty proposal must not create a revision"
+        );
         let mut revision = Revision {
             version: proposal.version,
             apps: Vec::new(),
@@ -194,7 +200,8 @@ impl Catalog {
             let before = difference.before.as_ref().map(|before| before.version);
             revision.apps.push((difference.id.clone(), before));
         }
-        // The references come first: the old definitions may lose their last other ones below.
+        // Retain the old definitions first, because `set_app` may release their last other
+        // reference.
         for (id, version) in revision.definitions() {
             self.archive.retain(id, version);
         }
@@ -222,6 +229,8 @@ impl Catalog {
         }
     }
 
+    /// Adds `after` as the app's newest version, or removes the app if it is `None`. Drops versions
+    /// beyond the history's limit.
     fn set_app(&mut self, id: &PathId, after: Option<&Arc<Definition>>, writes: &mut Writes) {
         let mut versions = Vec::new();
         if let Some(before) = self.apps.remove(id) {
@@ -229,7 +238,11 @@ impl Catalog {
             self.instances -= before.definition.app.most_instances() as usize;
             versions = before.versions;
         }
-        let kept = after.map_or(0, |_| self.versions_max - 1);
+        let kept = if after.is_some() {
+            self.versions_max - 1
+        } else {
+            0
+        };
         for version in versions.drain(..versions.len().saturating_sub(kept)) {
             self.archive.release(id, version, writes);
         }

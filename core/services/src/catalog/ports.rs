@@ -6,8 +6,8 @@ use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 use serde::{Deserialize, Serialize};
 
-/// Assigned ports are unique. Users may give one port to several apps, as blue-green deployments
-/// do, so ports are counted.
+/// The service ports in use. Assigned ports are unique, but users may give one port to several
+/// apps, as blue-green deployments do, so uses are counted.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ServicePorts {
     range: RangeInclusive<u16>,
@@ -37,33 +37,39 @@ impl ServicePorts {
             *count -= 1;
             if *count == 0 {
                 self.used.remove(&port);
-                self.free
-                    .extend(Some(port).filter(|port| self.range.contains(port)));
+                if self.range.contains(&port) {
+                    self.free.insert(port);
+                }
             }
         }
     }
 
-    /// The app of an `earlier` version, with 0 in place of the assigned ports that it cannot have
-    /// back: another app has received them, or the `current` version has received other ones.
+    /// Returns the app of an `earlier` version, for reverting to it. An assigned service port is
+    /// reset to 0 if another app now has it, or if the `current` version was assigned a different
+    /// port at that index.
     pub fn reclaim(&self, earlier: &Definition, current: Option<&Definition>) -> App {
-        let present: Vec<u16> = current.map_or_else(Vec::new, |c| c.app.service_ports().collect());
-        let former: Vec<u16> = earlier.app.service_ports().collect();
+        let current_ports: Vec<u16> =
+            current.map_or_else(Vec::new, |c| c.app.service_ports().collect());
+        let previous: Vec<u16> = earlier.app.service_ports().collect();
         let is_successor = |port: &u16| {
-            current.is_some_and(|one| one.assigned_ports.contains(port)) && !former.contains(port)
+            current.is_some_and(|one| one.assigned_ports.contains(port)) && !previous.contains(port)
         };
         let mut app = App::clone(&earlier.app);
         for (index, port) in app.ports.iter_mut().enumerate() {
             let number = port.service_port;
-            let is_lost =
-                self.used.contains_key(&number) || present.get(index).is_some_and(is_successor);
-            if is_lost && earlier.assigned_ports.contains(&number) && !present.contains(&number) {
+            let is_lost = self.used.contains_key(&number)
+                || current_ports.get(index).is_some_and(is_successor);
+            if is_lost
+                && earlier.assigned_ports.contains(&number)
+                && !current_ports.contains(&number)
+            {
                 port.service_port = 0;
             }
         }
         app
     }
 
-    /// How many ports of apps have this number.
+    /// Returns how many ports of apps have this service port number.
     pub fn users(&self, port: u16) -> u32 {
         self.used.get(&port).copied().unwrap_or(0)
     }
@@ -74,16 +80,18 @@ impl ServicePorts {
     }
 }
 
-/// Replaces each service port 0 of `app`: by the port that `before` had at the same index, by
-/// another one that was assigned to it, or by the next of `free`. Returns all assigned ports of the
-/// app, or `None` if too few are free. `reclaimed` has those of the version that `app` returns to.
+/// Replaces each service port 0 of `app`. In order of preference, it uses the port that `before`
+/// had at the same index, another port that was assigned to `before`, or the next one from `free`.
+///
+/// Returns all assigned ports of the app, or `None` if too few are free. `reclaimed` contains the
+/// assigned ports of the version that `app` reverts to.
 pub fn assign(
     app: &mut App,
     before: Option<&Definition>,
     reclaimed: &[u16],
     free: &mut impl Iterator<Item = u16>,
 ) -> Option<Vec<u16>> {
-    let former: Vec<u16> = before.map_or_else(Vec::new, |b| b.app.service_ports().collect());
+    let previous: Vec<u16> = before.map_or_else(Vec::new, |b| b.app.service_ports().collect());
     let was_assigned = |port: &u16| {
         reclaimed.contains(port) || before.is_some_and(|b| b.assigned_ports.contains(port))
     };
@@ -94,8 +102,8 @@ pub fn assign(
             continue;
         }
         let unused = |port: &u16| !ports.contains(port);
-        let same_place = former.get(index).copied().filter(unused);
-        let moved = || former.iter().copied().filter(was_assigned).find(unused);
+        let same_place = previous.get(index).copied().filter(unused);
+        let moved = || previous.iter().copied().filter(was_assigned).find(unused);
         ports[index] = same_place.or_else(moved).or_else(|| free.next())?;
         assigned.push(ports[index]);
     }

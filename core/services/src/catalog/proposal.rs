@@ -13,9 +13,10 @@ use tepui_core::wire;
 
 const CHANGE_BYTES_MAX: usize = 32 << 20;
 const STORED_BYTES_MAX: usize = 190 << 20;
-/// About what is stored for an app or a group besides its definition.
+/// The approximate number of bytes stored for an app or a group, besides its definition.
 const ENTRY_BYTES: usize = 600;
-/// About what is stored for the tasks of one instance. It has two during an upgrade.
+/// The approximate number of bytes stored for one instance, which has two tasks during a rolling
+/// update.
 const INSTANCE_BYTES: usize = 500;
 
 /// A valid change that is not applied yet.
@@ -26,26 +27,27 @@ pub struct Proposal {
     pub hints: Vec<crate::Hint>,
     /// The apps that differ, ordered by id.
     pub apps: Vec<AppDifference>,
-    /// For each of `apps`: greater than the ranks of all apps on which it depends.
+    /// The rank of each of `apps`, which is higher than the ranks of all apps that it depends on.
     pub ranks: Vec<u32>,
     /// The earlier dependencies of the groups that differ; `None` for new groups.
     pub groups_before: Vec<(PathId, Option<Vec<PathId>>)>,
-    /// Whether those of them that existed enforced their roles.
+    /// Whether each of those groups enforced its role before the change. New groups are left out.
     pub enforced_before: Vec<(PathId, bool)>,
-    /// Those groups, and all groups whose version changes because a member differs.
+    /// The groups that differ, and all groups that get a new version because a member differs.
     pub(super) groups: BTreeMap<PathId, Option<GroupInfo>>,
     /// Whether it changes the enforcement of a role, or gives an app a role that is not enforced.
     pub chooses_roles: bool,
 }
 
 impl Proposal {
-    /// Whether the request asked for what is stored already.
+    /// Whether the request matches what is already stored.
     pub fn is_empty(&self) -> bool {
         self.groups.is_empty()
     }
 }
 
 impl Draft<'_> {
+    /// Validates the draft as a whole, and computes its differences from the catalog.
     pub fn propose(mut self) -> Result<Proposal, Error> {
         self.add_parents();
         self.check_collisions();
@@ -82,6 +84,7 @@ impl Draft<'_> {
                 proposal.groups.insert(id, info);
             }
         }
+        // Every ancestor of a changed app or group gets the new version too.
         let apps = proposal.apps.iter().map(|difference| &difference.id);
         let changed = apps.chain(proposal.groups_before.iter().map(|(id, _)| id));
         for path in changed.flat_map(PathId::ancestors) {
@@ -111,8 +114,9 @@ impl Draft<'_> {
         drafted.unwrap_or_else(|| self.catalog.app(id).is_some())
     }
 
+    /// Adds the missing ancestor groups of all apps and groups in the draft.
     fn add_parents(&mut self) {
-        let members = present(&self.apps).chain(present(&self.groups));
+        let members = drafted_ids(&self.apps).chain(drafted_ids(&self.groups));
         let mut parents: BTreeSet<PathId> = members.filter_map(PathId::parent).collect();
         while let Some(id) = parents.pop_last() {
             if !self.has_group(&id) {
@@ -122,8 +126,9 @@ impl Draft<'_> {
         }
     }
 
+    /// Reports each id that would be both an app and a group.
     fn check_collisions(&mut self) {
-        let members = present(&self.apps).chain(present(&self.groups));
+        let members = drafted_ids(&self.apps).chain(drafted_ids(&self.groups));
         let both = members.filter(|id| !id.is_root() && self.has_app(id) && self.has_group(id));
         for id in both.cloned().collect::<BTreeSet<_>>() {
             let wanted = self.apps.get(&id).and_then(Option::as_ref);
@@ -134,7 +139,8 @@ impl Draft<'_> {
     }
 }
 
-/// The masters limit the size of a step and of the state. A write above a limit would end the term.
+/// Rejects a proposal that would exceed the masters' limit on the size of one step or of the whole
+/// state. Such a write would end this leader's term.
 fn check_size(catalog: &Catalog, proposal: &Proposal) -> Result<(), Error> {
     let apps = proposal.apps.iter().filter_map(|app| app.after.as_ref());
     let definitions: usize = apps.map(|app| wire::encoded_len(app) + ENTRY_BYTES).sum();
@@ -148,7 +154,7 @@ fn check_size(catalog: &Catalog, proposal: &Proposal) -> Result<(), Error> {
         let message = "The change is too large to be stored at once. Send it in several parts.";
         return Err(Error::invalid("/", message));
     }
-    // Removals are always possible.
+    // A change that only removes things is always allowed.
     let adds = definitions > 0 || proposal.groups_before.iter().any(|(_, old)| old.is_none());
     let entries = (catalog.apps.len() + catalog.groups.len()) * ENTRY_BYTES;
     let instances =
@@ -160,19 +166,21 @@ fn check_size(catalog: &Catalog, proposal: &Proposal) -> Result<(), Error> {
     let stored = catalog.archive.bytes() + entries + total.saturating_mul(INSTANCE_BYTES);
     if adds && stored + definitions + groups > STORED_BYTES_MAX {
         let message = format!(
-            "The store has no room for these apps with {total} instances in all. Remove apps or \
-             instances, or keep fewer versions (--max_versions)."
+            "These apps, with {total} instances in all, exceed the size limit of the scheduler's \
+             state. Remove apps or instances, or keep fewer versions (--max_versions)."
         );
         return Err(Error::invalid("/", message));
     }
     Ok(())
 }
 
-fn present<V>(map: &BTreeMap<PathId, Option<V>>) -> impl Iterator<Item = &PathId> {
-    let present = map.iter().filter(|(_, value)| value.is_some());
-    present.map(|(id, _)| id)
+/// Returns the ids that a draft creates or updates, as opposed to those that it removes.
+fn drafted_ids<V>(map: &BTreeMap<PathId, Option<V>>) -> impl Iterator<Item = &PathId> {
+    let drafted_ids = map.iter().filter(|(_, value)| value.is_some());
+    drafted_ids.map(|(id, _)| id)
 }
 
+/// Builds the next definition of each app in a draft, and returns the apps that change.
 fn differences(
     catalog: &Catalog,
     apps: BTreeMap<PathId, Option<Wanted>>,
@@ -196,7 +204,8 @@ fn differences(
     Ok(differences)
 }
 
-/// The app's next version, or `before` if nothing differs.
+/// Builds the app's next definition and assigns its service ports. Returns `before` if nothing
+/// differs.
 fn define(
     wanted: Wanted,
     before: Option<&Arc<Definition>>,
@@ -220,8 +229,11 @@ fn define(
         restarted_at: restarted_at.unwrap_or(version),
         assigned_ports,
     };
-    let before = before.filter(|before| before.restarted_at == definition.restarted_at);
-    if let Some(before) = before.filter(|before| before.app.same_tasks(&definition.app)) {
+    // A change that replaces no tasks continues the previous configuration.
+    if let Some(before) = before
+        && before.restarted_at == definition.restarted_at
+        && before.app.same_tasks(&definition.app)
+    {
         if before.app == definition.app {
             return Ok(Arc::clone(before));
         }

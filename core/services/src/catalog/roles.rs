@@ -1,5 +1,5 @@
-//! The role of a top-level group has its name. Apps in the group may use it, and new ones must if
-//! the group enforces it.
+//! Each top-level group has a role of the same name. Apps in the group may use it, and new apps
+//! must if the group enforces it.
 
 use super::{Draft, Proposal};
 use crate::api::{GroupUpdate, Problem};
@@ -11,15 +11,18 @@ fn is_top_level(group: &PathId) -> bool {
     group.parts().count() == 1
 }
 
-/// The top-level group around an app.
+/// Returns the top-level group that contains an app; `None` for an app directly in the root.
 fn top_of(app: &PathId) -> Option<PathId> {
     let mut parts = app.parts();
-    let top = parts.next().filter(|_| parts.next().is_some())?;
+    let top = parts.next()?;
+    // The last part is the app's own name, so there must be a second one.
+    parts.next()?;
     PathId::parse(top).ok()
 }
 
 impl Draft<'_> {
-    /// Whether the group enforces its role unless the request says otherwise.
+    /// Whether the group enforces its role before this request. For a new group, returns the
+    /// default.
     fn enforced_before(&self, group: &PathId) -> bool {
         let by_default = self.config.new_groups_enforce_roles && is_top_level(group);
         let stored = self.catalog.groups.get(group);
@@ -31,7 +34,8 @@ impl Draft<'_> {
         requested.unwrap_or_else(|| self.enforced_before(group))
     }
 
-    /// Call this before the group's members are added.
+    /// Records the group's `enforceRole`, which only a top-level group may set. Call this before
+    /// the group's members are added.
     pub(super) fn set_enforcement(&mut self, group: &GroupUpdate, place: &str) {
         match group.enforce_role {
             Some(true) if !is_top_level(&group.id) => {
@@ -43,7 +47,8 @@ impl Draft<'_> {
         }
     }
 
-    /// Sets [`App::has_group_role`], and the role of an app that names none.
+    /// Gives an app the role of its top-level group if the group enforces that, and sets
+    /// [`App::has_group_role`].
     pub(super) fn choose_role(&mut self, app: &mut App, place: &str) {
         app.has_group_role = false;
         let Some(top) = top_of(&app.id) else { return };
@@ -51,7 +56,8 @@ impl Draft<'_> {
         let Some(role) = role.filter(|role| *role != self.config.role) else {
             return;
         };
-        // An app that is older than the enforcement keeps its role, or scaling would restart it.
+        // An app from before the enforcement keeps its role. Otherwise even scaling it would
+        // restart it.
         let before = self.catalog.app(&app.id);
         let is_enforced = !self.keeps_roles && self.enforces_role(&top);
         if is_enforced && before.is_none_or(|before| before.app.has_group_role) {
@@ -72,11 +78,15 @@ impl Draft<'_> {
             let after = info.as_ref().map_or(by_default, |info| info.enforce_role);
             after != self.enforced_before(id)
         });
-        changes_group
-            || proposal.apps.iter().any(|app| {
-                let [before, after] = [&app.before, &app.after]
-                    .map(|one| one.as_ref().is_some_and(|one| one.app.has_group_role));
-                after && !before && top_of(&app.id).is_some_and(|top| !self.enforces_role(&top))
-            })
+        let has_group_role = |definition: &Option<alloc::sync::Arc<crate::Definition>>| {
+            definition
+                .as_ref()
+                .is_some_and(|definition| definition.app.has_group_role)
+        };
+        let opts_into_role = proposal.apps.iter().any(|app| {
+            let gains_role = has_group_role(&app.after) && !has_group_role(&app.before);
+            gains_role && top_of(&app.id).is_some_and(|top| !self.enforces_role(&top))
+        });
+        changes_group || opts_into_role
     }
 }

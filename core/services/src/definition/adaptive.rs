@@ -1,20 +1,20 @@
-//! Rules by which the scheduler acts by itself: it undoes an upgrade, or changes the instances.
+//! Settings for what the scheduler does automatically: rollbacks, promotions and autoscaling.
 
 use super::Ratio;
 use core::ops::RangeInclusive;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// What guards a deployment of an app. The default has no effect.
+/// The safeguards for an app's deployments. The default disables all of them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rollout {
-    /// The deployment fails if no further task begins to serve for this long.
+    /// The deployment fails if this much time passes without another task becoming ready.
     pub deadline: Option<Duration>,
-    /// Whether the apps of a failed deployment return to the last versions that served.
+    /// Whether a failed deployment is rolled back to the last versions that had ready tasks.
     pub auto_revert: bool,
-    /// How many new tasks start before the deployment is promoted; 0 needs no promotion.
+    /// How many new tasks start before the deployment waits for a promotion; 0 disables canaries.
     pub canaries: u32,
-    /// It is promoted when all canaries have served for this long.
+    /// The deployment is promoted automatically once all canaries have been ready for this long.
     pub auto_promote: Option<Duration>,
     /// Overrides [`crate::Config::min_uptime`].
     #[serde(default)]
@@ -24,15 +24,15 @@ pub struct Rollout {
 /// How the number of instances follows the load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Autoscale {
-    /// With 0, an app without requests sleeps.
+    /// The minimum number of instances. With 0, an app without requests scales to zero.
     pub min: u32,
-    /// At least 1.
+    /// The maximum number of instances; at least 1.
     pub max: u32,
-    /// The wanted use of a task, as a share of its `cpus`.
+    /// The target CPU usage of each task, as a share of its `cpus`.
     pub cpu: Option<Ratio>,
-    /// The wanted requests per second of a task.
+    /// The target number of requests per second for each task.
     pub requests: Option<Ratio>,
-    /// Fewer instances must have been enough for this long.
+    /// The app scales down only after fewer instances would have been enough for this long.
     pub down_after: Duration,
     /// The time without requests before the app sleeps.
     pub sleep_after: Duration,
@@ -44,13 +44,13 @@ impl Autoscale {
     /// The default of [`Self::sleep_after`].
     pub const SLEEP_AFTER: Duration = Duration::from_secs(900);
 
-    /// The numbers of instances of an app that is awake.
+    /// The allowed numbers of instances while the app is not sleeping.
     #[must_use]
     pub fn awake(&self) -> RangeInclusive<u32> {
         self.min.max(1)..=self.max
     }
 
-    /// The nearest number in [`Self::awake`].
+    /// Clamps `instances` to [`Self::awake`].
     #[must_use]
     pub fn bounded(&self, instances: u32) -> u32 {
         instances.min(self.max).max(*self.awake().start())

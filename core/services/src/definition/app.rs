@@ -26,27 +26,28 @@ pub const SECRET_RESTART_LABEL: &str = "TEPUI_RESTART_ON_SECRET_CHANGE";
 /// Longer names and values of labels are left out of the environment, as in Marathon.
 pub(crate) const LABEL_BYTES_MAX: usize = 512;
 
-/// An app. A change of a field up to `every_agent` replaces the tasks, and so does one of `linux`,
-/// `tty`, `secrets`, `check`, `limits`, `has_group_role` or `pod`.
+/// An app. Changing any field from `id` to `every_agent` replaces its tasks, and so does changing
+/// `linux`, `tty`, `secrets`, `check`, `limits`, `has_group_role` or `pod`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct App {
     /// The id.
     pub id: PathId,
     /// A line for `/bin/sh -c`.
     pub cmd: Option<String>,
-    /// A program and its arguments, or the arguments of the image's entry point. Not with `cmd`.
+    /// A program and its arguments, or the arguments of the image's entry point. Cannot be combined
+    /// with `cmd`.
     pub args: Vec<String>,
     /// The user that runs the tasks; the framework's if missing.
     pub user: Option<String>,
-    /// Overrides the variables that the scheduler sets.
+    /// Environment variables. They override those that the scheduler sets.
     pub env: BTreeMap<String, String>,
-    /// For each task; at least 0.001.
+    /// The CPUs of each task; at least 0.001.
     pub cpus: Scalar,
-    /// For each task, in MiB.
+    /// The memory of each task, in MiB.
     pub mem: Scalar,
-    /// For each sandbox, in MiB.
+    /// The disk space of each sandbox, in MiB.
     pub disk: Scalar,
-    /// For each task.
+    /// The GPUs of each task.
     pub gpus: u32,
     /// The path of a custom executor; empty or `//cmd` for the agent's own.
     pub executor: String,
@@ -54,19 +55,19 @@ pub struct App {
     pub container: Option<Container>,
     /// The networks that the tasks join.
     pub network: Network,
-    /// `portDefinitions` on the host's network, where only `service_port` (their `port`),
-    /// `protocol`, `name` and `labels` count. `portMappings` on other networks. A `service_port` of
-    /// 0 is assigned by the scheduler.
+    /// The app's ports. On the host's network these are the `portDefinitions`, and only
+    /// `service_port` (their `port`), `protocol`, `name` and `labels` are used. On other networks
+    /// they are the `portMappings`. The scheduler replaces a `service_port` of 0.
     pub ports: Vec<Port>,
-    /// On the host's network, the service ports are also the host ports.
+    /// Whether the service ports are also the host ports, on the host's network.
     pub require_ports: bool,
-    /// Files for the sandbox.
+    /// Files to download into the sandbox.
     pub fetch: Vec<Fetch>,
-    /// All must hold.
+    /// Placement constraints. An agent must satisfy all of them.
     pub constraints: Vec<Constraint>,
     /// Only resources of these roles are used. Empty for the scheduler's default.
     pub accepted_roles: Vec<Role>,
-    /// A task is healthy if all pass.
+    /// The health checks. A task is healthy if all of them pass.
     pub health_checks: Vec<HealthCheck>,
     /// Runs one task on every agent that satisfies the constraints, unless `instances` is 0.
     pub every_agent: bool,
@@ -74,26 +75,29 @@ pub struct App {
     pub instances: u32,
     /// If given, it must be the scheduler's role or the name of the app's top-level group.
     pub role: Option<Role>,
-    /// At most one.
+    /// The readiness checks; at most one.
     pub readiness_checks: Vec<ReadinessCheck>,
     /// Apps and groups that are deployed first.
     pub dependencies: Vec<PathId>,
-    /// For load balancers and other tools. A task has those of the time of its launch.
+    /// Labels for load balancers and other tools. A task keeps the labels that it was launched
+    /// with.
     pub labels: BTreeMap<String, String>,
     /// The delay after failures.
     pub backoff: Backoff,
-    /// With persistent volumes the caller's default is [`UpgradeStrategy::RESIDENT`].
+    /// The limits for rolling updates. For an app with persistent volumes, callers default to
+    /// [`UpgradeStrategy::RESIDENT`].
     pub upgrade: UpgradeStrategy,
     /// Which tasks are killed first.
     pub kill_selection: KillSelection,
-    /// With persistent volumes it must be [`UnreachableStrategy::Disabled`].
+    /// What happens to unreachable tasks. Must be [`UnreachableStrategy::Disabled`] with persistent
+    /// volumes.
     pub unreachable: UnreachableStrategy,
     /// The time between SIGTERM and SIGKILL; the agent's default if missing.
     pub kill_grace: Option<Duration>,
-    /// Not with a container of Docker Engine.
+    /// Linux isolation settings. Not supported in Docker Engine containers.
     #[serde(default)]
     pub linux: LinuxInfo,
-    /// Whether the command has a terminal. Not with a container of Docker Engine.
+    /// Whether the command has a terminal. Not supported in Docker Engine containers.
     #[serde(default)]
     pub tty: bool,
     /// The secrets that tasks receive. Tasks are launched only while all of them exist.
@@ -102,10 +106,12 @@ pub struct App {
     /// The deadline and the canaries of its deployments.
     #[serde(default)]
     pub rollout: Rollout,
-    /// With it, `instances` is only the number to start with, or 0 for a suspended app.
+    /// The autoscaling rules. If set, `instances` is only the initial number, or 0 for a suspended
+    /// app.
     #[serde(default)]
     pub autoscale: Option<Autoscale>,
-    /// A check by the agent whose result is only shown, in [`crate::Task::check`].
+    /// A check that the agent runs. Its result is only reported in [`crate::Task::check`], and has
+    /// no other effect.
     #[serde(default)]
     pub check: Option<HealthCheck>,
     /// How much a task may use beyond `cpus` and `mem`.
@@ -123,8 +129,8 @@ pub struct App {
 }
 
 impl App {
-    /// Each service port that is chosen already, and whether it is only for UDP. Two apps conflict
-    /// if both are equal.
+    /// Returns each non-zero service port, and whether it is UDP only. Two apps conflict if they
+    /// have the same pair.
     pub fn listened_ports(&self) -> impl Iterator<Item = (u16, bool)> {
         let chosen = self.ports.iter().filter(|port| port.service_port != 0);
         chosen.map(|port| (port.service_port, port.protocol == Protocol::Udp))
@@ -133,11 +139,12 @@ impl App {
     /// Whether both are the same app, or the two apps of a blue-green deployment.
     #[must_use]
     pub fn may_share_ports_with(&self, other: &App) -> bool {
-        let [own, theirs] = [self, other].map(|app| app.labels.get("HAPROXY_DEPLOYMENT_GROUP"));
-        self.id == other.id || own.is_some() && own == theirs
+        let own = self.labels.get("HAPROXY_DEPLOYMENT_GROUP");
+        let theirs = other.labels.get("HAPROXY_DEPLOYMENT_GROUP");
+        self.id == other.id || (own.is_some() && own == theirs)
     }
 
-    /// The settings of this app that the former release cannot store, by their names in JSON.
+    /// Returns the JSON names of this app's settings that the previous release cannot store.
     #[must_use]
     pub fn newest_settings(&self) -> Vec<&'static str> {
         let settings = [
@@ -236,8 +243,8 @@ impl App {
         container.map_or_else(Vec::new, Container::persistent_volumes)
     }
 
-    /// Whether both have the same volumes, apart from the sizes of those on the root disk. Only
-    /// there can an addition be reserved while the task runs.
+    /// Whether both apps have the same volumes, ignoring the sizes of volumes on the root disk.
+    /// Only those can grow while the task runs.
     pub(crate) fn can_use_volumes_of(&self, other: &App) -> bool {
         let outline = |app: &App| {
             let mut volumes = app.persistent_volumes();
@@ -248,11 +255,13 @@ impl App {
         outline(self) == outline(other)
     }
 
-    /// The most instances that the app can have without a change.
+    /// The maximum number of instances that this definition allows, including autoscaling.
     #[must_use]
     pub fn most_instances(&self) -> u32 {
-        let scaled = self.autoscale.filter(|_| self.instances > 0);
-        scaled.map_or(self.instances, |rules| rules.max)
+        match self.autoscale {
+            Some(rules) if self.instances > 0 => rules.max,
+            _ => self.instances,
+        }
     }
 
     /// Whether the app has the [`SINGLE_INSTANCE_LABEL`].
@@ -271,26 +280,37 @@ impl App {
     /// The role to which tasks are allocated, if that is not the scheduler's.
     #[must_use]
     pub fn group_role(&self) -> Option<&Role> {
-        self.role.as_ref().filter(|_| self.has_group_role)
+        if self.has_group_role {
+            self.role.as_ref()
+        } else {
+            None
+        }
     }
 
     /// The path of the custom executor.
     pub(crate) fn custom_executor(&self) -> Option<&str> {
-        Some(&*self.executor).filter(|path| !matches!(*path, "" | "//cmd"))
+        match self.executor.as_str() {
+            "" | "//cmd" => None,
+            path => Some(path),
+        }
     }
 
-    /// Gives equal meanings equal values.
+    /// Converts equivalent definitions to one canonical form, so that they compare as equal.
     pub(crate) fn normalise(&mut self) {
-        // Forms send empty texts for fields that were not filled in.
+        // Web forms send empty strings for fields that were not filled in.
         self.user.take_if(|user| user.is_empty());
         for port in &mut self.ports {
             port.name.take_if(|name| name.is_empty());
             match self.network {
-                // An endpoint of a pod names its host port itself.
+                // A pod's endpoint specifies its own host port.
                 Network::Host if self.pod.is_some() => {
-                    (port.container_port, port.host_port) = (0, port.host_port.or(Some(0)));
+                    port.container_port = 0;
+                    port.host_port = port.host_port.or(Some(0));
                 }
-                Network::Host => (port.container_port, port.host_port) = (0, Some(0)),
+                Network::Host => {
+                    port.container_port = 0;
+                    port.host_port = Some(0);
+                }
                 Network::Bridge => port.host_port = port.host_port.or(Some(0)),
                 Network::Named(_) | Network::None => {}
             }
@@ -305,10 +325,12 @@ impl App {
         self.accepted_roles.dedup();
     }
 
-    /// Whether a task of `other` is as good as one of this app.
+    /// Whether both definitions launch equivalent tasks, so that changing from one to the other
+    /// needs no restart.
     #[must_use]
     pub fn same_tasks(&self, other: &App) -> bool {
-        // No `..` here: a new field must be put on one of the two sides.
+        // No `..` here, so that adding a field forces a decision on whether changing it replaces
+        // tasks.
         let App {
             id,
             cmd,
@@ -363,7 +385,8 @@ impl App {
             && self.same_ports(other)
     }
 
-    /// Only a task on the host's network sees its service ports, in variables such as `PORT_8080`.
+    /// Whether tasks of both apps get the same ports. Service ports matter only on the host's
+    /// network, where tasks see them in variables such as `PORT_8080`.
     fn same_ports(&self, other: &App) -> bool {
         if self.network == Network::Host {
             return self.ports == other.ports && self.require_ports == other.require_ports;

@@ -9,24 +9,24 @@ use serde::{Deserialize, Serialize};
 /// How a task's health is checked, and by which component.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HealthProtocol {
-    /// By the leader; passes with a status from 200 to 399.
+    /// The leader sends an HTTP request. Passes with a status from 200 to 399.
     Http,
-    /// The same over TLS.
+    /// Like `Http`, over TLS.
     Https,
-    /// By the leader; passes if the connection is accepted.
+    /// The leader opens a TCP connection. Passes if the connection is accepted.
     Tcp,
-    /// By the agent; passes if the command exits with 0.
+    /// The agent runs a command. Passes if the command exits with 0.
     Command,
-    /// Like `Http`, by the agent.
+    /// Like `Http`, but run by the agent.
     MesosHttp,
-    /// Like `Https`, by the agent.
+    /// Like `Https`, but run by the agent.
     MesosHttps,
-    /// Like `Tcp`, by the agent.
+    /// Like `Tcp`, but run by the agent.
     MesosTcp,
 }
 
 impl HealthProtocol {
-    /// Whether the agent makes the check.
+    /// Whether the agent runs the check, rather than the leader.
     #[must_use]
     pub const fn is_by_agent(self) -> bool {
         !matches!(self, Self::Http | Self::Https | Self::Tcp)
@@ -44,7 +44,7 @@ impl HealthProtocol {
 pub struct HealthCheck {
     /// The protocol.
     pub protocol: HealthProtocol,
-    /// Normalised to `/` if missing, and to `None` for protocols without a path.
+    /// The HTTP path. Normalised to `/` if missing, and to `None` for protocols without a path.
     pub path: Option<String>,
     /// The shell line of a `Command` check.
     pub command: Option<String>,
@@ -96,14 +96,20 @@ impl Default for HealthCheck {
 impl HealthCheck {
     /// Resets the fields that the protocol does not use, so that they cannot cause a restart.
     pub(super) fn normalise(&mut self, ports: usize) {
-        let path = self.path.take().unwrap_or_else(|| "/".into());
-        self.path = self.protocol.has_path().then_some(path);
-        self.ignore_http_1xx &= self.protocol.has_path() && !self.protocol.is_by_agent();
+        if self.protocol.has_path() {
+            self.path.get_or_insert_with(|| "/".into());
+        } else {
+            self.path = None;
+        }
+        if !self.protocol.has_path() || self.protocol.is_by_agent() {
+            self.ignore_http_1xx = false;
+        }
         if !self.protocol.is_by_agent() {
             self.delay = HealthCheck::default().delay;
         }
         if self.protocol == HealthProtocol::Command {
-            (self.port, self.port_index) = (None, None);
+            self.port = None;
+            self.port_index = None;
             return;
         }
         self.command = None;
@@ -118,9 +124,9 @@ impl HealthCheck {
 /// Marathon's values.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadinessCheck {
-    /// For display only.
+    /// The check's name, for display only.
     pub name: String,
-    /// HTTPS in place of HTTP.
+    /// Whether to use HTTPS instead of HTTP.
     pub https: bool,
     /// The path.
     pub path: String,

@@ -15,7 +15,7 @@ use thiserror::Error;
 /// The longest id, in bytes. A task's id is its app's id and a UUID, and must fit a file name.
 pub const PATH_BYTES_MAX: usize = 200;
 
-/// Why a text is not an id.
+/// Why a string is not a valid id.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum PathError {
     /// A part between two slashes is invalid.
@@ -113,9 +113,11 @@ impl PathId {
         self.ancestors().next().map(|path| PathId(Arc::from(path)))
     }
 
-    /// The paths of all groups around this path, from its parent to the root.
+    /// Returns the paths of all enclosing groups, from the parent to the root.
     pub fn ancestors(&self) -> impl Iterator<Item = &str> {
-        let slashes = self.0.rmatch_indices('/').filter(|_| !self.is_root());
+        let slashes = self.0.rmatch_indices('/');
+        // The root's only slash is not followed by a name, and it has no ancestors.
+        let slashes = slashes.filter(|(at, _)| at + 1 < self.0.len());
         slashes.map(|(at, _)| &self.0[..at.max(1)])
     }
 
@@ -126,13 +128,13 @@ impl PathId {
         self.is_root() || rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     }
 
-    /// `shop_db` for `/shop/db`: the start of task ids.
+    /// Returns the form that task ids start with: `shop_db` for `/shop/db`.
     #[must_use]
     pub fn flat(&self) -> String {
         self.parts().collect::<Vec<_>>().join("_")
     }
 
-    /// `db.shop` for `/shop/db`: the name of tasks in Mesos and in DNS.
+    /// Returns the name of tasks in Mesos and in DNS: `db.shop` for `/shop/db`.
     #[must_use]
     pub fn reversed(&self) -> String {
         self.parts().rev().collect::<Vec<_>>().join(".")
@@ -144,7 +146,8 @@ impl PathId {
         map: &'a BTreeMap<PathId, V>,
     ) -> impl Iterator<Item = (&'a PathId, &'a V)> + use<'a, V> {
         let stem = self.0.trim_end_matches('/');
-        // `0` follows `/` in ASCII. Siblings such as `/a-b` sort between `/a` and `/a/`.
+        // All paths below `/a` sort between `/a/` and `/a0`, because `0` follows `/` in ASCII. The
+        // range cannot start at `/a`, since siblings such as `/a-b` sort before `/a/`.
         let start = format!("{stem}/");
         let end = format!("{stem}0");
         let range = (Bound::Excluded(&*start), Bound::Excluded(&*end));

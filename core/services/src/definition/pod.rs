@@ -20,21 +20,22 @@ use tepui_workload::{
 /// `secrets` apply to all containers. The scheduler sets its resources to the sums.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Pod {
-    /// At least one.
+    /// The pod's containers; at least one.
     pub containers: Vec<PodContainer>,
     /// What the containers can mount.
     pub volumes: Vec<PodVolume>,
-    /// Added to the containers' resources. Masters require at least [`Pod::EXECUTOR_MIN`].
+    /// The executor's resources, in addition to those of the containers. Masters require at least
+    /// [`Pod::EXECUTOR_MIN`].
     pub executor: TaskAmounts,
     /// Whether limits hold only for the sum of all containers (`legacySharedCgroups`).
     pub shares_limits: bool,
 }
 
-/// One container of a pod. The fields that [`App`] also has mean the same.
+/// One container of a pod. Fields that [`App`] also has mean the same here.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the fields are those of an app")]
 pub struct PodContainer {
-    /// Lower-case letters, digits and hyphens.
+    /// The name, of lower-case letters, digits and hyphens.
     pub name: String,
     pub cmd: Option<String>,
     pub args: Vec<String>,
@@ -51,11 +52,12 @@ pub struct PodContainer {
     pub labels: BTreeMap<String, String>,
     pub amounts: TaskAmounts,
     pub limits: ResourceLimits,
-    /// How many of the app's ports are its own.
+    /// How many of the app's ports belong to this container.
     pub port_count: usize,
-    /// Whether one of the app's health checks is its own.
+    /// Whether one of the app's health checks belongs to this container.
     pub has_health_check: bool,
-    /// Its port index counts all ports of the app, as those of the health checks do.
+    /// The container's check. Its port index refers to the ports of the whole app, as in health
+    /// checks.
     pub check: Option<HealthCheck>,
     pub mounts: Vec<PodMount>,
     pub fetch: Vec<Fetch>,
@@ -67,7 +69,7 @@ pub struct PodContainer {
 /// A volume of a pod.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PodVolume {
-    /// Lower-case letters, digits and hyphens.
+    /// The name, of lower-case letters, digits and hyphens.
     pub name: String,
     /// What is mounted.
     pub source: PodVolumeSource,
@@ -91,9 +93,9 @@ pub enum PodVolumeSource {
 pub struct PodMount {
     /// The name of a [`PodVolume`].
     pub volume: String,
-    /// A relative path starts in the container's sandbox.
+    /// The mount point. A relative path starts in the container's sandbox.
     pub path: String,
-    /// Other containers may still write to the volume.
+    /// Whether this mount is read-only. Other containers may still write to the volume.
     pub read_only: bool,
 }
 
@@ -114,7 +116,7 @@ impl PodContainer {
 }
 
 impl Pod {
-    /// The least CPUs, memory and disk of the executor, in thousandths.
+    /// The minimum CPUs, memory and disk of the executor, in thousandths.
     pub const EXECUTOR_MIN: [i64; 3] = [10, 32_000, 1];
 
     /// A pod with Marathon's defaults.
@@ -156,7 +158,7 @@ impl Pod {
     #[must_use]
     pub fn ports_of(&self, index: usize) -> core::ops::Range<usize> {
         let before = self.containers[..index].iter();
-        let start = before.map(|one| one.port_count).sum();
+        let start = before.map(|container| container.port_count).sum();
         start..start + self.containers[index].port_count
     }
 
@@ -164,11 +166,18 @@ impl Pod {
     #[must_use]
     pub fn health_check_of(&self, index: usize) -> Option<usize> {
         let before = self.containers[..index].iter();
-        let count = before.filter(|one| one.has_health_check).count();
-        self.containers[index].has_health_check.then_some(count)
+        let count = before
+            .filter(|container| container.has_health_check)
+            .count();
+        if self.containers[index].has_health_check {
+            Some(count)
+        } else {
+            None
+        }
     }
 
-    /// The mounts of a container whose volumes exist, with what they contain.
+    /// Returns each mount of a container with the source of its volume. Mounts of undefined volumes
+    /// are skipped.
     fn mounts_of(&self, index: usize) -> impl Iterator<Item = (&PodMount, &PodVolumeSource)> {
         self.containers[index].mounts.iter().filter_map(|mount| {
             let volume = self.volumes.iter().find(|one| one.name == mount.volume)?;
@@ -176,11 +185,13 @@ impl Pod {
         })
     }
 
-    /// What a container mounts of the executor's sandbox.
+    /// Returns the directories in the executor's sandbox that a container mounts: its ephemeral and
+    /// persistent volumes.
     pub(crate) fn directories_of(&self, index: usize) -> Vec<SharedDirectory> {
         let directory = |(mount, source): (&PodMount, &PodVolumeSource)| {
             let name = match source {
-                // No name of a volume has a dot, so this is never the path of a persistent one.
+                // Volume names cannot contain a dot, so this never collides with a persistent
+                // volume.
                 PodVolumeSource::Ephemeral => format!("volume.{}", mount.volume),
                 PodVolumeSource::Persistent => mount.volume.clone(),
                 PodVolumeSource::Host(_) | PodVolumeSource::Secret(_) => return None,
@@ -229,14 +240,17 @@ impl App {
         self.gpus = total.gpus;
     }
 
-    /// One container of this app's `pod` as an app of its own, so that the same rules and the same
-    /// translation apply to both. It lacks [`Pod::directories_of`].
+    /// Converts one container of this app's `pod` to a standalone app, so that it can be validated
+    /// and launched by the same code. The result omits [`Pod::directories_of`].
     pub(crate) fn member(&self, pod: &Pod, index: usize) -> App {
         let own = &pod.containers[index];
         let ports = pod.ports_of(index);
         let own_check = |check: &HealthCheck| HealthCheck {
-            // The index of an earlier container's port becomes an invalid one.
-            port_index: (check.port_index).map(|port| port.wrapping_sub(ports.start as u32)),
+            // Make the index relative to this container. The port of an earlier container wraps
+            // around to an invalid index, which validation rejects.
+            port_index: check
+                .port_index
+                .map(|port| port.wrapping_sub(ports.start as u32)),
             ..check.clone()
         };
         let health = pod
@@ -244,7 +258,9 @@ impl App {
             .and_then(|index| self.health_checks.get(index));
         let mut env = self.env.clone();
         let mut secrets = self.secrets.clone();
-        (secrets.variables).retain(|name, _| !own.env.contains_key(name));
+        secrets
+            .variables
+            .retain(|name, _| !own.env.contains_key(name));
         secrets.variables.extend(own.secret_variables.clone());
         secrets.pull_config.clone_from(&own.pull_config);
         env.extend(own.env.clone());
@@ -282,7 +298,12 @@ impl App {
             ports: self.ports.get(ports.clone()).unwrap_or_default().to_vec(),
             fetch: own.fetch.clone(),
             health_checks: health.map(own_check).into_iter().collect(),
-            labels: (self.labels.clone().into_iter().chain(own.labels.clone())).collect(),
+            labels: self
+                .labels
+                .clone()
+                .into_iter()
+                .chain(own.labels.clone())
+                .collect(),
             kill_grace: own.kill_grace,
             linux: own.linux.clone(),
             tty: own.tty,

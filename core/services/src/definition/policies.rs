@@ -1,10 +1,10 @@
-//! Rules for the scheduler. Tasks cannot see them, so a change replaces no task.
+//! An app's scheduling policies. Tasks cannot see them, so changing them replaces no task.
 
 use super::Ratio;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// How many tasks an app has while its tasks are replaced.
+/// The limits on an app's number of tasks during a rolling update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpgradeStrategy {
     /// The share of `instances` that stays healthy, from 0 to 1.
@@ -32,8 +32,8 @@ impl UpgradeStrategy {
         self.minimum_health_capacity.ceil(instances as u64) as usize
     }
 
-    /// How many tasks may exist at once. If this is not more than [`Self::min_healthy`], an upgrade
-    /// needs one more.
+    /// How many tasks may exist at once. If this is not more than [`Self::min_healthy`], a rolling
+    /// update needs one more.
     #[must_use]
     pub fn capacity(self, instances: usize) -> usize {
         instances + self.maximum_over_capacity.floor(instances as u64) as usize
@@ -59,7 +59,7 @@ impl Backoff {
         max: Duration::from_secs(300),
     };
 
-    /// The delay that follows `previous`.
+    /// Returns the delay after another failure, given the `previous` delay, if any.
     #[must_use]
     pub fn next(self, previous: Option<Duration>) -> Duration {
         let grown = |delay: Duration| {
@@ -70,7 +70,7 @@ impl Backoff {
     }
 }
 
-/// Which of several equal tasks is killed.
+/// Which task is killed if several are equally useful.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KillSelection {
     /// The one that was launched last.
@@ -83,9 +83,9 @@ pub enum KillSelection {
 /// What happens to a task whose agent is unreachable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UnreachableStrategy {
-    /// It is never replaced. The default of apps with persistent volumes.
+    /// The task is never replaced. This is the default for apps with persistent volumes.
     Disabled,
-    /// It is replaced.
+    /// The task is replaced after a timeout.
     Enabled {
         /// After this time a replacement is started.
         inactive_after: Duration,

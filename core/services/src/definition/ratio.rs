@@ -2,20 +2,21 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Nine decimal places.
+/// The internal value of 1, which gives nine decimal places.
 const UNIT: u64 = 1_000_000_000;
 
-/// A factor that is not negative. It is decimal, because in binary 100 x 1.15 is less than 115.
+/// A non-negative factor. It is decimal, because in binary floating point 100 x 1.15 is less than
+/// 115.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Ratio(u64);
 
 impl Ratio {
-    /// 0.
+    /// The factor 0.
     pub const ZERO: Ratio = Ratio(0);
-    /// 1.
+    /// The factor 1.
     pub const ONE: Ratio = Ratio(UNIT);
 
-    /// `percent` hundredths.
+    /// The factor `percent` / 100.
     #[must_use]
     pub const fn percent(percent: u32) -> Ratio {
         Ratio(percent as u64 * (UNIT / 100))

@@ -7,7 +7,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 use tepui_core::time::Wall;
 
-/// The time of an accepted change. Every change has a later version than all before it, even if
+/// The time of an accepted change. Every change has a later version than all earlier ones, even if
 /// the clock was set back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Version(pub Wall);
@@ -21,7 +21,7 @@ impl Version {
     }
 }
 
-/// In UTC, with milliseconds.
+/// Formats the time in UTC, with milliseconds.
 impl fmt::Display for Version {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match jiff::Timestamp::from_millisecond(self.0.0) {
@@ -36,20 +36,21 @@ impl fmt::Display for Version {
 pub struct Definition {
     /// The app.
     pub app: Arc<App>,
-    /// When it was accepted.
+    /// When this version was accepted.
     pub version: Version,
     /// The last change of `instances`, or the last change that replaced tasks.
     pub last_scaling_at: Version,
     /// The last change that replaced tasks.
     pub last_config_change_at: Version,
-    /// Tasks of earlier versions are outdated, even if their definition is the same.
+    /// The last restart. Tasks of earlier versions are outdated, even if their definition is the
+    /// same.
     pub restarted_at: Version,
     /// The service ports that were requested as 0. They are never required as host ports.
     pub assigned_ports: Vec<u16>,
 }
 
 impl Definition {
-    /// Whether a task that was launched from `other` needs no replacement.
+    /// Whether a task that was launched from `other` can keep running under this version.
     #[must_use]
     pub fn adopts(&self, other: &Definition) -> bool {
         let same_change = other.last_config_change_at == self.last_config_change_at;

@@ -1,4 +1,4 @@
-//! The deployments that have not ended, and the locks on their apps.
+//! The active deployments, and the locks on their apps.
 
 mod plan;
 
@@ -8,7 +8,7 @@ use crate::Writes;
 use crate::api::{Action, ActionKind, AppDifference, Deployment, DeploymentId};
 use crate::catalog::Archive;
 use crate::definition::{PathId, Version};
-use crate::keys::{self, BRAKES, DEPLOYMENT, STEP, key};
+use crate::keys::{self, DEPLOYMENT, ROLLOUT_STATE, STEP, key};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -16,10 +16,10 @@ use serde::{Deserialize, Serialize};
 use tepui_core::scheduler::replicated::Entries;
 use tepui_core::wire::{self, DecodeError};
 
-/// The earlier dependencies of groups; `None` for a group that did not exist.
+/// The dependencies that each group had before a deployment; `None` if the group did not exist.
 type GroupsBefore = Vec<(PathId, Option<Vec<PathId>>)>;
 
-/// Whether those of these groups that existed enforced their roles.
+/// Whether each group that existed before a deployment enforced its role.
 type EnforcedBefore = Vec<(PathId, bool)>;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -34,19 +34,22 @@ pub struct Running {
     pub plan: Arc<Deployment>,
     pub groups_before: GroupsBefore,
     pub enforced_before: EnforcedBefore,
-    pub brakes: Brakes,
+    #[serde(rename = "brakes")]
+    pub rollout_state: RolloutState,
     step: usize,
     /// The apps whose action in this step is not finished.
     open: BTreeSet<PathId>,
 }
 
-/// What holds a deployment back. The default is not stored.
+/// The pauses, promotions and rollback flag of a deployment. The default value is not stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Brakes {
+#[serde(rename = "Brakes")]
+pub struct RolloutState {
     pub is_paused: bool,
-    /// Whether it undoes another deployment. Then it has no canaries, and cannot fail.
-    pub is_return: bool,
-    /// The apps that go on after their canaries.
+    /// Whether the deployment rolls back another one. A rollback has no canaries, and cannot fail.
+    #[serde(rename = "is_return")]
+    pub is_rollback: bool,
+    /// The apps whose canaries were promoted.
     pub promoted: BTreeSet<PathId>,
 }
 
@@ -54,10 +57,10 @@ pub struct Brakes {
 struct Record {
     version: Version,
     steps: Vec<Vec<Action>>,
-    /// The versions before and after.
+    /// Each app's id, with its versions before and after the deployment.
     apps: Vec<(PathId, Option<Version>, Option<Version>)>,
     groups_before: GroupsBefore,
-    /// Unused. Some builds have stored this, so no other field may take its place.
+    /// Unused. Some builds stored this field, and fields are decoded by position, so it must stay.
     #[serde(default)]
     is_rollback: bool,
     #[serde(default)]
@@ -82,7 +85,7 @@ impl Record {
     }
 }
 
-/// The apps of a stored deployment.
+/// Decodes a stored deployment, and returns the ids of its apps.
 pub fn apps_of_record(bytes: &[u8]) -> Result<Vec<PathId>, DecodeError> {
     let record: Record = wire::decode(bytes)?;
     Ok(record.apps.into_iter().map(|(id, ..)| id).collect())
@@ -103,6 +106,7 @@ impl Running {
         &self.plan.steps[self.step]
     }
 
+    /// Returns how this deployment changes the app `id`, if it does.
     pub fn difference(&self, id: &PathId) -> Option<&AppDifference> {
         let apps = &self.plan.apps;
         Some(&apps[apps.binary_search_by(|app| app.id.cmp(id)).ok()?])
@@ -119,9 +123,10 @@ impl Running {
         definitions.map(|definition| (&definition.app.id, definition.version))
     }
 
+    /// Makes `step` the current step, and opens its actions.
     fn enter(&mut self, step: usize) {
         self.step = step;
-        // `Start` has nothing to wait for.
+        // A `Start` action only creates the app, so it is finished immediately.
         let actions = self.actions().iter();
         let open = actions.filter(|action| action.kind != ActionKind::Start);
         self.open = open.map(|action| action.app.clone()).collect();
@@ -129,7 +134,8 @@ impl Running {
 }
 
 impl Deployments {
-    /// All actions of the current steps are open again. Finished ones end again at once.
+    /// Loads the stored deployments. Progress within a step is not stored, so all actions of the
+    /// current step are reopened. Those that had finished are detected as finished right away.
     pub fn restore(entries: &Entries, archive: &mut Archive) -> Result<Deployments, DecodeError> {
         let mut deployments = Deployments::default();
         for (name, bytes) in keys::with_prefix(entries, DEPLOYMENT) {
@@ -153,22 +159,29 @@ impl Deployments {
                 steps: record.steps,
                 apps,
             });
-            let groups = (record.groups_before, record.enforced_before);
-            deployments.insert(plan, groups, step, archive);
+            deployments.insert(
+                plan,
+                record.groups_before,
+                record.enforced_before,
+                step,
+                archive,
+            );
         }
-        for (name, bytes) in keys::with_prefix(entries, BRAKES) {
-            // An earlier release may have ended the deployment, and left this entry.
+        for (name, bytes) in keys::with_prefix(entries, ROLLOUT_STATE) {
+            // An earlier release may have finished the deployment without deleting this entry.
             if let Some(running) = deployments.running.get_mut(&DeploymentId::new(name)) {
-                running.brakes = wire::decode(bytes)?;
+                running.rollout_state = wire::decode(bytes)?;
             }
         }
         Ok(deployments)
     }
 
+    /// Adds a deployment at `step`, locks its apps, and keeps its definitions in the archive.
     fn insert(
         &mut self,
         plan: Arc<Deployment>,
-        (groups_before, enforced_before): (GroupsBefore, EnforcedBefore),
+        groups_before: GroupsBefore,
+        enforced_before: EnforcedBefore,
         step: usize,
         archive: &mut Archive,
     ) {
@@ -180,7 +193,7 @@ impl Deployments {
             plan,
             groups_before,
             enforced_before,
-            brakes: Brakes::default(),
+            rollout_state: RolloutState::default(),
             step,
             open: BTreeSet::new(),
         };
@@ -191,18 +204,26 @@ impl Deployments {
         self.running.insert(running.plan.id.clone(), running);
     }
 
-    /// Adds a deployment that has steps, and whose apps are not locked.
+    /// Stores a new deployment and locks its apps. The plan must have steps, and its apps must be
+    /// unlocked.
     pub fn start(
         &mut self,
         plan: Arc<Deployment>,
-        (groups_before, enforced_before): (GroupsBefore, EnforcedBefore),
+        groups_before: GroupsBefore,
+        enforced_before: EnforcedBefore,
         archive: &mut Archive,
         writes: &mut Writes,
     ) {
+        debug_assert!(!plan.steps.is_empty(), "a deployment must have steps");
         let record = Record::of(&plan, groups_before, enforced_before);
         writes.put(key(DEPLOYMENT, &plan.id), wire::encode(&record));
-        let groups = (record.groups_before, record.enforced_before);
-        self.insert(plan, groups, 0, archive);
+        self.insert(
+            plan,
+            record.groups_before,
+            record.enforced_before,
+            0,
+            archive,
+        );
     }
 
     /// See [`crate::Services::entries`].
@@ -215,38 +236,55 @@ impl Deployments {
             if running.step > 0 {
                 writes.put(key(STEP, id), wire::encode(&running.step));
             }
-            if running.brakes != Brakes::default() {
-                writes.put(key(BRAKES, id), wire::encode(&running.brakes));
+            if running.rollout_state != RolloutState::default() {
+                writes.put(key(ROLLOUT_STATE, id), wire::encode(&running.rollout_state));
             }
         }
     }
 
-    /// Returns whether the brakes have changed.
-    pub fn set_brakes(&mut self, id: &DeploymentId, brakes: Brakes, writes: &mut Writes) -> bool {
-        let Some(running) = self.running.get_mut(id).filter(|one| one.brakes != brakes) else {
+    /// Updates and stores the rollout state of a deployment. Returns whether it changed.
+    pub fn set_rollout_state(
+        &mut self,
+        id: &DeploymentId,
+        rollout_state: RolloutState,
+        writes: &mut Writes,
+    ) -> bool {
+        let Some(running) = self.running.get_mut(id) else {
             return false;
         };
-        match brakes == Brakes::default() {
-            true => writes.delete(key(BRAKES, id)),
-            false => writes.put(key(BRAKES, id), wire::encode(&brakes)),
+        if running.rollout_state == rollout_state {
+            return false;
         }
-        running.brakes = brakes;
+        if rollout_state == RolloutState::default() {
+            writes.delete(key(ROLLOUT_STATE, id))
+        } else {
+            writes.put(key(ROLLOUT_STATE, id), wire::encode(&rollout_state))
+        }
+        running.rollout_state = rollout_state;
         true
     }
 
-    /// Records that an app's action is finished. Returns the deployment if this ends its step.
+    /// Records that an app's action is finished. Returns the deployment's id if this was the last
+    /// open action of the current step.
     pub fn finish_action(&mut self, app: &PathId) -> Option<DeploymentId> {
         let (id, _) = self.locks.get(app)?;
         let running = self.running.get_mut(id)?;
-        (running.open.remove(app) && running.open.is_empty()).then(|| id.clone())
+        let was_open = running.open.remove(app);
+        if was_open && running.open.is_empty() {
+            Some(id.clone())
+        } else {
+            None
+        }
     }
 
-    /// Enters the next step. Returns false if there is none.
+    /// Moves the deployment to its next step. Returns false if there is none.
     pub fn advance(&mut self, id: &DeploymentId, writes: &mut Writes) -> bool {
-        let running = self.running.get_mut(id);
-        let Some(running) = running.filter(|one| one.step + 1 < one.plan.steps.len()) else {
+        let Some(running) = self.running.get_mut(id) else {
             return false;
         };
+        if running.step + 1 >= running.plan.steps.len() {
+            return false;
+        }
         running.enter(running.step + 1);
         writes.put(key(STEP, id), wire::encode(&running.step));
         true
@@ -259,7 +297,8 @@ impl Deployments {
         archive: &mut Archive,
         writes: &mut Writes,
     ) -> Option<Running> {
-        self.set_brakes(id, Brakes::default(), writes);
+        // Resetting the rollout state deletes its stored entry.
+        self.set_rollout_state(id, RolloutState::default(), writes);
         let running = self.running.remove(id)?;
         for app in &running.plan.apps {
             self.locks.remove(&app.id);

@@ -6,11 +6,11 @@ use crate::definition::PathId;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-/// Removed apps are stopped first, which frees their resources. Then new apps are created, and then
-/// all others follow in the order of their dependencies.
+/// Plans the steps of a deployment. Removed apps are stopped first, which frees their resources.
+/// Then new apps are created, and then all apps are scaled or restarted in dependency order.
 ///
-/// `is_restarting` tells whether a deployment that this one cancels was to replace an app's tasks.
-/// This one then does so, or they would stay outdated.
+/// `is_restarting` returns whether a deployment that this one cancels was going to replace an app's
+/// tasks. The new deployment takes that work over, or the tasks would stay outdated.
 pub fn plan(
     id: DeploymentId,
     proposal: &Proposal,
@@ -33,9 +33,10 @@ pub fn plan(
             starts.push(action(ActionKind::Start));
         }
         let has_changed = before.is_some() && after.last_config_change_at == after.version;
-        let kind = match (has_changed || is_restarting(id)) && after.app.instances > 0 {
-            true => ActionKind::Restart,
-            false => ActionKind::Scale,
+        let kind = if (has_changed || is_restarting(id)) && after.app.instances > 0 {
+            ActionKind::Restart
+        } else {
+            ActionKind::Scale
         };
         ranks.entry(*rank).or_default().push(action(kind));
     }

@@ -1,5 +1,5 @@
-//! The stored entries as another program may receive them: only those of some apps, and without
-//! secrets. They are still valid entries, so that program restores them as a new leader would.
+//! Prepares the stored entries for export: only those of selected apps, and without secrets. They
+//! remain valid entries, so another program can restore them as a new leader would.
 
 mod program;
 
@@ -18,20 +18,23 @@ use tepui_core::resources::Role;
 use tepui_core::scheduler::replicated::{Entries, RESCUED};
 use tepui_core::wire::{self, DecodeError};
 
-/// Whom an entry concerns.
+/// What a stored entry belongs to.
 enum Owner {
     App(PathId),
     Group(PathId),
     /// The deployment with this id.
     Deployment(String),
-    /// All apps depend on it.
+    /// The entry affects all apps.
     Scheduler,
-    /// It decides nothing about tasks, and is never exported.
-    Nobody,
+    /// The entry does not affect tasks, and is never exported.
+    NotExported,
 }
 
+/// Determines from an entry's key and value what it belongs to.
+///
 /// # Errors
-/// For a key of a later release, because an export without its entry could be wrong.
+/// For an unknown key, as from a later release, because an export without that entry could be
+/// wrong.
 fn owner(name: &str, value: &[u8]) -> Result<Owner, DecodeError> {
     let end = name.find(':').map_or(name.len(), |colon| colon + 1);
     let (prefix, rest) = name.split_at(end);
@@ -46,15 +49,17 @@ fn owner(name: &str, value: &[u8]) -> Result<Owner, DecodeError> {
             PathId::of_task(&task_id).map(Owner::App)
         }
         keys::RESERVATION | keys::KEPT | keys::STRAY | keys::COPIES | keys::DELETION => {
-            Some(PathId::of_volume(rest).map_or(Owner::Nobody, Owner::App))
+            Some(PathId::of_volume(rest).map_or(Owner::NotExported, Owner::App))
         }
         keys::VACANCY => Some(Owner::App(wire::decode::<(PathId, AgentId)>(value)?.0)),
         keys::GROUP => PathId::parse(rest).ok().map(Owner::Group),
-        keys::DEPLOYMENT | keys::STEP | keys::BRAKES => Some(Owner::Deployment(rest.into())),
+        keys::DEPLOYMENT | keys::STEP | keys::ROLLOUT_STATE => Some(Owner::Deployment(rest.into())),
         keys::ABSENT | keys::MISSING | keys::ROLES | keys::SEARCH => Some(Owner::Scheduler),
-        keys::MOVES => Some(Owner::Nobody),
+        keys::MOVES => Some(Owner::NotExported),
         _ if name == RESCUED => Some(Owner::Scheduler),
-        keys::BALANCER | keys::CALLBACKS | keys::REVISION | keys::SETTINGS => Some(Owner::Nobody),
+        keys::BALANCER | keys::CALLBACKS | keys::REVISION | keys::SETTINGS => {
+            Some(Owner::NotExported)
+        }
         _ => None,
     };
     owner.ok_or_else(|| corrupt(name))
@@ -67,11 +72,12 @@ pub struct Selected {
     pub entries: Entries,
     /// Whether any app was left out.
     pub has_hidden_apps: bool,
-    /// The apps that have lost their deployment, because it also has apps that were left out.
+    /// The apps whose deployment was left out, because it also contains apps that were left out.
     pub cut_off: BTreeSet<PathId>,
 }
 
-/// Keeps the entries of the apps and groups that `keeps` accepts, and of the groups around them.
+/// Selects the entries of the apps and groups that `keeps` accepts, and of their enclosing groups.
+/// A deployment is selected only if all its apps are.
 ///
 /// # Errors
 /// If an entry is invalid or unknown.
@@ -99,7 +105,7 @@ pub fn select(entries: &Entries, keeps: &dyn Fn(&PathId) -> bool) -> Result<Sele
             }
             Owner::Deployment(id) => whole_deployments.contains(id.as_str()),
             Owner::Scheduler => true,
-            Owner::Group(_) | Owner::Nobody => false,
+            Owner::Group(_) | Owner::NotExported => false,
         };
         if is_kept {
             selected.entries.insert(name.clone(), Arc::clone(value));
@@ -161,8 +167,8 @@ pub fn redact(entries: &mut Entries, config: &Config) -> Result<(), DecodeError>
     Ok(())
 }
 
-/// Completes entries that were made from a description of a cluster: all tasks serve, and apps have
-/// the instances that autoscaling has chosen.
+/// Completes entries that were generated from a description of a cluster: marks all tasks as ready,
+/// and gives autoscaled apps their numbers of instances from `scaled`.
 ///
 /// # Errors
 /// If an entry is invalid.
@@ -184,12 +190,17 @@ pub fn assume_healthy(
 #[must_use]
 pub fn stored_settings(entries: &Entries, term: u64) -> Option<Config> {
     let (stored_in, config): (u64, Config) = wire::decode(entries.get(keys::SETTINGS)?).ok()?;
-    // A leader of the previous release stores none, and leaves those of its predecessor.
-    (stored_in == term).then_some(config)
+    // Check the term, because a leader of the previous release stores no settings and leaves older
+    // ones in place.
+    if stored_in == term {
+        Some(config)
+    } else {
+        None
+    }
 }
 
-/// The tasks that the leader of `term` has stored with [`crate::Request::StoreMoves`]. `entry`
-/// finds the value of a key.
+/// Returns the moving tasks that the leader of `term` stored with [`crate::Request::StoreMoves`].
+/// `entry` looks up the value of a key.
 #[must_use]
 pub fn stored_moves<'a>(entry: impl Fn(&str) -> Option<&'a [u8]>, term: u64) -> BTreeSet<TaskId> {
     match entry(keys::MOVES).map(wire::decode::<(u64, BTreeSet<TaskId>)>) {
@@ -209,7 +220,8 @@ pub fn missing_volumes(entries: &Entries) -> Result<BTreeSet<Arc<str>>, DecodeEr
     }
 }
 
-/// Call this if [`stored_settings`] finds none: such a leader does not update that list either.
+/// Removes the list of missing volumes. Call this if [`stored_settings`] returns `None`, because
+/// such a leader does not update that list either.
 pub fn forget_missing_volumes(entries: &mut Entries) {
     entries.remove(keys::MISSING);
 }

@@ -1,5 +1,5 @@
-//! Removes from a definition all that says what its tasks run. Such texts can contain secrets, and
-//! decide nothing about where and when tasks start.
+//! Removes everything from a definition that describes what its tasks run. Those strings can
+//! contain secrets, and do not affect where and when tasks start.
 
 use crate::definition::{
     App, HealthCheck, Pod, PodContainer, PodVolumeSource, SECRET_RESTART_LABEL,
@@ -18,17 +18,19 @@ const LABELS_KEPT: [&str; 3] = [
     "HAPROXY_DEPLOYMENT_GROUP",
 ];
 
-/// What [`App::take_program`] has removed, as far as a change of it replaces tasks. It can only be
-/// compared.
+/// The values that [`App::take_program`] removed and whose change would replace tasks. They can
+/// only be compared.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Program(Vec<u8>);
 
 impl Program {
+    /// Appends `value` to the program's bytes, and resets it to its default.
     fn take<T: Default + Serialize>(&mut self, value: &mut T) {
         wire::encode_into(&core::mem::take(value), &mut self.0);
     }
 
-    /// Leaves `placeholder` where a value must stay for the definition to be valid.
+    /// Like [`Self::take`], but leaves `placeholder` in place of a value, so that the definition
+    /// stays valid.
     fn replace(&mut self, value: &mut Option<String>, placeholder: &str) {
         let left = value.as_ref().map(|_| String::from(placeholder));
         self.take(value);
@@ -133,7 +135,8 @@ impl App {
     pub fn take_program(&mut self) -> Program {
         self.normalise();
         let mut program = Program::default();
-        // No `..` here: a new field must be removed, or be known to contain no secret.
+        // No `..` here, so that adding a field forces a decision on whether it can contain a
+        // secret.
         let App {
             id: _,
             cmd,
@@ -191,7 +194,8 @@ impl App {
         if let Some(pod) = pod {
             program.take_of_pod(pod);
         }
-        // These two change without new tasks, so they are no part of the program.
+        // Readiness checks and labels can change without a restart, so they are cleared but not
+        // recorded in the program.
         for check in readiness_checks {
             check.path = "/".into();
         }

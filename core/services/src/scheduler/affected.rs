@@ -1,5 +1,5 @@
-//! What a driver reads to prepare a change: the current definitions, and all that the change would
-//! affect.
+//! Queries that a driver uses to prepare a change: the current definitions, and everything that the
+//! change would affect.
 
 use super::Services;
 use crate::api::{Affected, Change, Error};
@@ -16,7 +16,8 @@ impl Services {
         Some(&self.catalog.app(id)?.app)
     }
 
-    /// All that `change` would affect if it were the next request.
+    /// Lists everything that `change` would affect if it were the next request, so that the driver
+    /// can check the caller's permissions.
     ///
     /// # Errors
     /// If the change is invalid.
@@ -38,7 +39,7 @@ impl Services {
             };
             let id = app.id.clone();
             affected.push(Affected::App { id, outlines });
-            // The deployment that is cancelled may have apps of other teams too.
+            // The cancelled deployment may also contain apps of other teams.
             if cancels
                 && let Some(running) = self.deployments.locking(&app.id)
                 && cancelled.insert(&running.plan.id)
@@ -53,6 +54,7 @@ impl Services {
     }
 }
 
+/// Whether the app exists, and `after` differs from it only in the number of instances.
 fn only_scales(before: Option<&App>, after: &App) -> bool {
     let Some(before) = before else {
         return false;

@@ -1,17 +1,17 @@
-//! Carries pauses and pending promotions from a deployment to whatever follows it, so that no
-//! forced change spreads a version that was not approved.
+//! Carries pauses and pending promotions over from a deployment to its successor, so that a forced
+//! change cannot roll out a version that was never approved.
 
 use super::{Services, Turn};
 use crate::api::{ActionKind, AppDifference, Change, Deployment, DeploymentId};
 use crate::definition::{Definition, PathId};
-use crate::deployments::Brakes;
+use crate::deployments::RolloutState;
 use crate::service::{Service, Unapproved};
 use alloc::sync::Arc;
 use tepui_core::time::Now;
 
 impl Services {
     /// Whether the next deployment of the app must replace its outdated tasks.
-    pub(super) fn owes_upgrade(&self, id: &PathId) -> bool {
+    pub(super) fn must_replace_tasks(&self, id: &PathId) -> bool {
         let unapproved = self.services.get(id).and_then(Service::unapproved);
         self.deployments.is_restarting(id) || unapproved.is_some()
     }
@@ -26,93 +26,113 @@ impl Services {
             || (is_waiting && self.deployments.is_restarting(id))
     }
 
-    /// Whether the upgrade from the version `served` stops after its canaries.
+    /// Whether the rolling update of `app` must wait for a promotion after its canaries.
+    /// `last_good` is the last version that is known to work.
     pub(super) fn needs_promotion(
         &self,
         app: &AppDifference,
-        served: &Definition,
-        brakes: &Brakes,
+        last_good: &Definition,
+        rollout_state: &RolloutState,
     ) -> bool {
         let (Some(before), Some(after)) = (&app.before, &app.after) else {
             return false;
         };
-        if after.app.rollout.canaries == 0 || brakes.is_return || brakes.promoted.contains(&app.id)
+        if after.app.rollout.canaries == 0
+            || rollout_state.is_rollback
+            || rollout_state.promoted.contains(&app.id)
         {
             return false;
         }
-        // Suspending an app does not approve its upgrade.
+        // Suspending an app does not approve its rolling update.
         let unapproved = self.services.get(&app.id).and_then(Service::unapproved);
         let continues = unapproved.is_some_and(|one| one.config == after.last_config_change_at);
-        // Canaries protect a version that works from one that differs.
-        (before.app.instances > 0 || continues) && !after.app.same_tasks(&served.app)
+        // Canaries only make sense if there is a running version to protect, and the new version
+        // differs from it.
+        (before.app.instances > 0 || continues) && !after.app.same_tasks(&last_good.app)
     }
 
-    /// Call this before a deployment is ended without success.
+    /// Records which apps of a deployment have an unapproved rolling update. Call this before the
+    /// deployment is cancelled or fails.
     pub(super) fn record_unapproved(&mut self, id: &DeploymentId, turn: &mut Turn<'_>) {
         let Some(running) = self.deployments.get(id) else {
             return;
         };
         let plan = Arc::clone(&running.plan);
-        let brakes = running.brakes.clone();
+        let rollout_state = running.rollout_state.clone();
         for app in &plan.apps {
             if self.is_upgrade_pending(&app.id) {
-                let unapproved = self.unapproved(app, &brakes, turn.now);
-                self.with(&app.id, turn, |one, cx| one.set_unapproved(unapproved, cx));
-            }
-        }
-    }
-
-    /// Call this when a deployment has begun. If it adds canaries to an upgrade that was under way,
-    /// their version is also the one before the deployment. It must not count as approved once they
-    /// serve, or a new leader would skip the promotion.
-    pub(super) fn record_added_canaries(&mut self, id: &DeploymentId, turn: &mut Turn<'_>) {
-        let Some(running) = self.deployments.get(id) else {
-            return;
-        };
-        let plan = Arc::clone(&running.plan);
-        let brakes = running.brakes.clone();
-        for app in &plan.apps {
-            if let (Some(before), Some(after)) = (&app.before, &app.after)
-                && before.last_config_change_at == after.last_config_change_at
-                && self.is_upgrade_pending(&app.id)
-                && self.services[&app.id].unapproved().is_none()
-                && let Some(unapproved) = self.unapproved(app, &brakes, turn.now)
-            {
-                self.with(&app.id, turn, |one, cx| {
-                    one.set_unapproved(Some(unapproved), cx);
+                let unapproved = self.unapproved(app, &rollout_state, turn.now);
+                self.with_service(&app.id, turn, |service, cx| {
+                    service.set_unapproved(unapproved, cx)
                 });
             }
         }
     }
 
-    fn unapproved(&self, app: &AppDifference, brakes: &Brakes, now: Now) -> Option<Unapproved> {
+    /// Marks a rolling update as unapproved if the deployment `id`, which has just started, adds
+    /// canaries to it.
+    ///
+    /// In that case the canaries' configuration is also the one from before the deployment. Without
+    /// the mark it would count as approved once a canary is ready, and a new leader would skip the
+    /// promotion.
+    pub(super) fn record_added_canaries(&mut self, id: &DeploymentId, turn: &mut Turn<'_>) {
+        let Some(running) = self.deployments.get(id) else {
+            return;
+        };
+        let plan = Arc::clone(&running.plan);
+        let rollout_state = running.rollout_state.clone();
+        for app in &plan.apps {
+            if let (Some(before), Some(after)) = (&app.before, &app.after)
+                && before.last_config_change_at == after.last_config_change_at
+                && self.is_upgrade_pending(&app.id)
+                && self.services[&app.id].unapproved().is_none()
+                && let Some(unapproved) = self.unapproved(app, &rollout_state, turn.now)
+            {
+                self.with_service(&app.id, turn, |service, cx| {
+                    service.set_unapproved(Some(unapproved), cx);
+                });
+            }
+        }
+    }
+
+    /// Returns the record to store if the rolling update of `app` is paused or awaits a promotion.
+    /// Returns `None` if it needs no approval.
+    fn unapproved(
+        &self,
+        app: &AppDifference,
+        rollout_state: &RolloutState,
+        now: Now,
+    ) -> Option<Unapproved> {
         let after = app.after.as_ref()?;
-        let approved = self.served_before_upgrade(app, brakes, now)?;
-        if brakes.is_return || after.adopts(&approved) {
+        let approved = self.fallback_version(app, rollout_state, now)?;
+        if rollout_state.is_rollback || after.adopts(&approved) {
             return None;
         }
-        if !brakes.is_paused && !self.needs_promotion(app, &approved, brakes) {
+        if !rollout_state.is_paused && !self.needs_promotion(app, &approved, rollout_state) {
             return None;
         }
         Some(Unapproved {
             approved,
             config: after.last_config_change_at,
-            is_paused: brakes.is_paused,
+            is_paused: rollout_state.is_paused,
         })
     }
 
-    /// How the deployment of a change begins. Call this before the change cancels others.
-    pub(super) fn initial_brakes(&self, change: &Change, plan: &Deployment) -> Brakes {
-        let mut brakes = Brakes::default();
-        if matches!(change, Change::Rollback(_) | Change::Return(_)) {
-            brakes.is_return = true;
-            return brakes;
+    /// Returns the rollout state with which the deployment of `change` starts. It inherits the
+    /// pauses and promotions of the rolling updates that it takes over, so call this before those
+    /// are cancelled.
+    pub(super) fn initial_rollout_state(&self, change: &Change, plan: &Deployment) -> RolloutState {
+        let mut rollout_state = RolloutState::default();
+        if matches!(change, Change::Rollback(_) | Change::AutoRevert(_)) {
+            rollout_state.is_rollback = true;
+            return rollout_state;
         }
         for app in &plan.apps {
             let (Some(before), Some(after)) = (&app.before, &app.after) else {
                 continue;
             };
-            // Another version is a new decision, and a suspended app spreads nothing.
+            // A different version is a new decision by the user, and a suspended app launches
+            // nothing. Neither inherits any state.
             if after.app.instances == 0 || !after.app.same_tasks(&before.app) {
                 continue;
             }
@@ -120,15 +140,17 @@ impl Services {
             if let Some(running) = self.deployments.locking(&app.id)
                 && self.is_upgrade_pending(&app.id)
             {
-                brakes.is_paused |= running.brakes.is_paused;
-                if running.brakes.promoted.contains(&app.id) {
-                    brakes.promoted.insert(app.id.clone());
+                rollout_state.is_paused |= running.rollout_state.is_paused;
+                if running.rollout_state.promoted.contains(&app.id) {
+                    rollout_state.promoted.insert(app.id.clone());
                 }
             } else if !matches!(change, Change::Restart(_)) {
-                // After a cancelled deployment, a restart is the way to ask for the upgrade.
-                brakes.is_paused |= unapproved.is_some_and(|one| one.is_paused);
+                // The pause outlives a cancelled deployment. A restart is exempt, because that is
+                // how a user requests the rolling update again.
+                rollout_state.is_paused |=
+                    unapproved.is_some_and(|unapproved| unapproved.is_paused);
             }
         }
-        brakes
+        rollout_state
     }
 }

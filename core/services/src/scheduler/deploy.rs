@@ -1,6 +1,6 @@
 //! Starts, advances and cancels deployments.
 
-use super::rollout::setback;
+use super::rollout::failed_deployment;
 use super::{Services, Turn};
 use crate::api::{ActionKind, Deployment, DeploymentId, Event, Outcome};
 use crate::catalog::Proposal;
@@ -9,7 +9,7 @@ use crate::service::Service;
 use alloc::sync::Arc;
 
 impl Services {
-    /// Stores a change, and begins its deployment. None of its apps may be locked.
+    /// Commits a change to the catalog, and starts its deployment. None of its apps may be locked.
     pub(super) fn deploy(
         &mut self,
         plan: &Arc<Deployment>,
@@ -18,29 +18,37 @@ impl Services {
     ) {
         if !proposal.is_empty() {
             self.catalog.commit(&proposal, turn.step);
-            self.note_roles(&proposal, turn.step);
+            self.update_roles(&proposal, turn.step);
         }
         if plan.steps.is_empty() {
             turn.emit(Event::DeploymentSucceeded(Arc::clone(plan)));
             return;
         }
-        // This includes every new app.
+        // Record each new configuration as unproven. This also creates the services of new apps.
         let afters = plan.apps.iter().filter_map(|app| app.after.as_ref());
         for after in afters.filter(|after| after.last_config_change_at == after.version) {
             let id = &after.app.id;
             let entry = self.services.entry(id.clone());
             entry.or_insert_with(|| Service::new(id.clone()));
-            self.with(id, turn, |one, cx| one.add_config(after.version, cx));
+            self.with_service(id, turn, |service, cx| {
+                service.add_config(after.version, cx)
+            });
         }
         let archive = &mut self.catalog.archive;
-        let groups = (proposal.groups_before, proposal.enforced_before);
-        (self.deployments).start(Arc::clone(plan), groups, archive, turn.step);
+        self.deployments.start(
+            Arc::clone(plan),
+            proposal.groups_before,
+            proposal.enforced_before,
+            archive,
+            turn.step,
+        );
         if self.begin_step(&plan.id, turn) {
             self.end_steps(&plan.id, turn);
         }
     }
 
-    /// Returns whether the step has nothing to wait for.
+    /// Starts the actions of the deployment's current step. Returns true if the step is already
+    /// finished, because it has nothing to wait for.
     fn begin_step(&mut self, id: &DeploymentId, turn: &mut Turn<'_>) -> bool {
         let Some(running) = self.deployments.get(id) else {
             return false;
@@ -55,16 +63,19 @@ impl Services {
         {
             // The app is locked, so the catalog has the version of this deployment.
             let wanted = self.catalog.app(&action.app).cloned();
-            self.touch(&action.app, turn, |service, cx| {
+            self.touch_service(&action.app, turn, |service, cx| {
                 service.activate(wanted, Some(action.kind), cx);
             });
         }
         is_finished
     }
 
+    /// Completes an app's action, and advances the deployment if that was the last action of its
+    /// step.
     pub(super) fn finish_action(&mut self, app: &PathId, turn: &mut Turn<'_>) {
-        self.with(app, turn, |service, cx| {
+        self.with_service(app, turn, |service, cx| {
             if service.action() == Some(ActionKind::Restart) {
+                // All tasks were replaced, so the version and its secrets are known to work.
                 service.approve(cx);
                 service.confirm_secrets(cx);
             }
@@ -75,13 +86,15 @@ impl Services {
         }
     }
 
-    /// Ends the current step, and all following ones that have nothing to wait for.
+    /// Completes the current step and starts the next one, until a step has to wait or the
+    /// deployment has succeeded.
     fn end_steps(&mut self, id: &DeploymentId, turn: &mut Turn<'_>) {
         while let Some(running) = self.deployments.get(id) {
             let plan = Arc::clone(&running.plan);
             turn.emit(Event::StepSucceeded(Arc::clone(&plan), running.step()));
             if !self.deployments.advance(id, turn.step) {
-                (self.deployments).end(id, &mut self.catalog.archive, turn.step);
+                self.deployments
+                    .end(id, &mut self.catalog.archive, turn.step);
                 turn.emit(Event::DeploymentSucceeded(plan));
             } else if !self.begin_step(id, turn) {
                 return;
@@ -89,8 +102,9 @@ impl Services {
         }
     }
 
-    /// Ends a deployment where it is. Its apps keep their outdated tasks, and launch the wanted
-    /// version from now on if it was approved. Those that `successor` locks wait for their step.
+    /// Stops a deployment without undoing it. Its apps keep their outdated tasks, and from now on
+    /// launch the new version if that was approved. Apps that `successor` takes over wait for their
+    /// step in that deployment instead.
     pub(super) fn cancel(
         &mut self,
         id: &DeploymentId,
@@ -111,12 +125,15 @@ impl Services {
             None => (Outcome::Cancelled, "The deployment was cancelled.".into()),
         };
         let reason = self.failure.clone().unwrap_or(reason);
-        let setback = setback(&running.plan, successor, outcome, reason.clone(), turn.now);
+        let failed_deployment =
+            failed_deployment(&running.plan, successor, outcome, reason.clone(), turn.now);
         for app in &running.plan.apps {
-            let waits = taken_over.binary_search_by(|other| other.id.cmp(&app.id));
-            self.touch(&app.id, turn, |service, cx| {
-                service.set_setback(setback.clone(), cx);
-                if waits.is_ok() {
+            let is_taken_over = taken_over
+                .binary_search_by(|other| other.id.cmp(&app.id))
+                .is_ok();
+            self.touch_service(&app.id, turn, |service, cx| {
+                service.set_failed_deployment(failed_deployment.clone(), cx);
+                if is_taken_over {
                     return service.hand_over();
                 }
                 service.end_action(cx);

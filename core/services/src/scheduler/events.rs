@@ -13,15 +13,17 @@ use tepui_core::message::scheduler::Call;
 use tepui_core::model::{Filters, InverseOffer, TaskState, TaskStatus};
 use tepui_core::scheduler::Event;
 
-/// A new master reports no task of an agent that has not registered again, which may take minutes.
-/// Deployments do not wait that long.
-const RECONCILIATION_PATIENCE: Duration = Duration::from_secs(10);
-/// How long a task's timeout is postponed while the states of tasks are missing.
+/// How long deployments wait for reconciliation. A new master reports no tasks of an agent until
+/// that agent has re-registered, which may take minutes.
+const RECONCILIATION_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a task's timeout is postponed while reconciliation is in progress.
 const POSTPONED: Duration = Duration::from_secs(1);
-/// The master does not report that a maintenance was cancelled, but it stops asking.
+/// How soon the master should repeat an inverse offer. The master does not report a cancelled
+/// maintenance: it only stops sending them.
 const ASKED_AGAIN_AFTER: Duration = Duration::from_secs(10);
 const STAY_AFTER: Duration = Duration::from_secs(60);
-/// Reservations on agents that were away during the last search are found by the next one.
+/// How often to look for unowned reservations. Agents that were absent during one sweep are covered
+/// by a later one.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 
 impl Services {
@@ -32,9 +34,9 @@ impl Services {
                 master,
             } => {
                 let again = self.framework_id.replace(framework_id.clone()).is_some();
-                self.shared.is_informed = false;
-                let end = turn.now.mono + RECONCILIATION_PATIENCE;
-                self.shared.timers.set(Timer::Informed, end);
+                self.shared.is_reconciled = false;
+                let end = turn.now.mono + RECONCILIATION_TIMEOUT;
+                self.shared.timers.set(Timer::Reconciliation, end);
                 self.roles.announce();
                 self.forget_sent_deletions();
                 if !self.shared.config.role.is_any() || self.roles.have_volumes() {
@@ -47,17 +49,17 @@ impl Services {
                 });
             }
             Event::Disconnected => {
-                self.shared.is_informed = false;
-                self.shared.timers.cancel(&Timer::Informed);
+                self.shared.is_reconciled = false;
+                self.shared.timers.cancel(&Timer::Reconciliation);
                 turn.emit(api::Event::Disconnected);
             }
-            Event::Reconciled => self.on_informed(),
+            Event::Reconciled => self.on_reconciled(),
             Event::Update { status } => self.on_status(status, turn),
             Event::LaunchDropped { task_ids } => {
                 let why = "The launch was not sent: the connection to the master had ended.";
                 for task_id in task_ids {
                     if let Some(id) = PathId::of_task(task_id) {
-                        self.touch(&id, turn, |service, cx| {
+                        self.touch_service(&id, turn, |service, cx| {
                             service.give_up(
                                 &Task::instance_of(task_id),
                                 TaskState::Dropped,
@@ -84,8 +86,8 @@ impl Services {
                 executor_id: None,
                 ..
             } => self.on_agent_lost(agent_id, turn),
-            // Offers are in the pool, and are answered within their step. The tasks of an executor
-            // have statuses of their own.
+            // The pool handles offers within the same step. The tasks of a failed executor get
+            // their own statuses.
             Event::Offers(_)
             | Event::Rescind { .. }
             | Event::RescindInverseOffer { .. }
@@ -93,7 +95,8 @@ impl Services {
         }
     }
 
-    /// Ends the wait of upgrades for this agent. Its tasks have statuses of their own.
+    /// Stops rolling updates from waiting to launch on a lost agent. The agent's tasks get their
+    /// own statuses.
     fn on_agent_lost(&mut self, agent_id: &AgentId, turn: &mut Turn<'_>) {
         let waiting = self.deployments.iter().flat_map(Running::open);
         let is_vacant = |id: &&PathId| {
@@ -102,30 +105,36 @@ impl Services {
                 .is_some_and(|one| one.is_vacant(agent_id))
         };
         for id in waiting.filter(is_vacant).cloned().collect::<Vec<_>>() {
-            self.touch(&id, turn, |service, cx| {
+            self.touch_service(&id, turn, |service, cx| {
                 service.remove_vacancy(agent_id, cx);
             });
         }
     }
 
-    fn on_informed(&mut self) {
-        self.shared.timers.cancel(&Timer::Informed);
-        if !core::mem::replace(&mut self.shared.is_informed, true) {
+    /// Handles the end of reconciliation, or its timeout. All apps then converge, because they may
+    /// now kill tasks.
+    fn on_reconciled(&mut self) {
+        self.shared.timers.cancel(&Timer::Reconciliation);
+        if !self.shared.is_reconciled {
+            self.shared.is_reconciled = true;
             self.touched = self.services.keys().cloned().collect();
         }
     }
 
+    /// Routes a status to its app, or to the host probe that it answers. Kills unknown tasks that
+    /// are still running.
     fn on_status(&mut self, status: &TaskStatus, turn: &mut Turn<'_>) {
         let task_id = &status.task_id;
         let instance = Task::instance_of(task_id);
         if let Some(task) = self.task(&instance).cloned() {
-            self.touch(task.app_id(), turn, |service, cx| {
-                match instance == *task_id {
-                    true => service.on_status(status, cx),
-                    false => service.on_container_status(&instance, status, cx),
+            self.touch_service(task.app_id(), turn, |service, cx| {
+                if instance == *task_id {
+                    service.on_status(status, cx)
+                } else {
+                    service.on_container_status(&instance, status, cx)
                 }
             });
-            self.note_status_on_volume(&task, status, turn);
+            self.on_status_of_volume_task(&task, status, turn);
             return;
         }
         if Hosts::is_probe(task_id) {
@@ -135,22 +144,29 @@ impl Services {
         if status.state.is_terminal() {
             turn.emit(api::Event::UnknownTaskEnded(task_id.clone(), status.state));
         } else if !matches!(status.state, TaskState::Unreachable | TaskState::Unknown) {
-            // Tasks are stored before they are launched, so this one was given up.
+            // Tasks are stored before they are launched, so an unknown task is one that the
+            // scheduler has given up on. Kill it.
             let agent_id = status.agent_id.clone();
-            (self.shared.kills).add(task_id.clone(), agent_id, turn.now.mono);
+            self.shared
+                .kills
+                .add(task_id.clone(), agent_id, turn.now.mono);
         }
     }
 
+    /// Handles announced maintenance. Accepts an inverse offer if all tasks can leave its agent,
+    /// and declines it otherwise.
     fn on_inverse_offers(&mut self, offers: &[Arc<InverseOffer>], turn: &mut Turn<'_>) {
         let mut accepted = Vec::new();
         let mut declined = Vec::new();
         for offer in offers {
             let is_due = tepui_workload::is_maintenance_due(offer.unavailability, turn.now.wall);
+            // If no further inverse offer arrives, this timer cancels the evacuation.
             let timer = Timer::Stay(offer.agent_id.clone());
             self.shared.timers.set(timer, turn.now.mono + STAY_AFTER);
-            match self.evacuate(&offer.agent_id, is_due, turn) {
-                true => accepted.push(offer.id.clone()),
-                false => declined.push(offer.id.clone()),
+            if self.evacuate(&offer.agent_id, is_due, turn) {
+                accepted.push(offer.id.clone())
+            } else {
+                declined.push(offer.id.clone())
             }
         }
         let filters = Filters {
@@ -158,15 +174,18 @@ impl Services {
         };
         if !accepted.is_empty() {
             let offer_ids = accepted;
-            (turn.step).call(Call::AcceptInverseOffers { offer_ids, filters });
+            turn.step
+                .call(Call::AcceptInverseOffers { offer_ids, filters });
         }
         if !declined.is_empty() {
             let offer_ids = declined;
-            (turn.step).call(Call::DeclineInverseOffers { offer_ids, filters });
+            turn.step
+                .call(Call::DeclineInverseOffers { offer_ids, filters });
         }
     }
 
-    /// Returns whether all tasks can leave the agent.
+    /// Marks the tasks on an agent to be moved, or unmarks them if `is_due` is false. Returns
+    /// whether all of them can leave the agent.
     fn evacuate(&mut self, agent_id: &AgentId, is_due: bool, turn: &mut Turn<'_>) -> bool {
         let tasks: Vec<TaskId> = self
             .shared
@@ -179,7 +198,8 @@ impl Services {
         let mut can_leave = true;
         for task_id in &tasks {
             if let Some(id) = PathId::of_task(task_id) {
-                let result = self.touch(&id, turn, |service, _| service.evacuate(task_id, is_due));
+                let result =
+                    self.touch_service(&id, turn, |service, _| service.evacuate(task_id, is_due));
                 can_leave &= result != Some(false);
             }
         }
@@ -187,40 +207,47 @@ impl Services {
     }
 
     pub(super) fn on_timer(&mut self, timer: Timer, turn: &mut Turn<'_>) {
-        if matches!(timer, Timer::Task(_)) && !self.shared.is_informed {
-            // What the timeout waits for may have happened, and is reported soon.
+        if matches!(timer, Timer::Task(_)) && !self.shared.is_reconciled {
+            // The task may already have reached the awaited state. Wait for reconciliation to
+            // report it.
             return self.shared.timers.set(timer, turn.now.mono + POSTPONED);
         }
         match timer {
             Timer::Task(task_id) => {
                 if let Some(id) = PathId::of_task(&task_id) {
-                    self.touch(&id, turn, |service, cx| service.on_task_timer(&task_id, cx));
+                    self.touch_service(&id, turn, |service, cx| {
+                        service.on_task_timer(&task_id, cx)
+                    });
                 }
             }
             Timer::Check(task_id, check) => {
                 if let Some(id) = PathId::of_task(&task_id) {
-                    self.touch(&id, turn, |one, cx| one.on_check_timer(&task_id, check, cx));
+                    self.touch_service(&id, turn, |service, cx| {
+                        service.on_check_timer(&task_id, check, cx)
+                    });
                 }
             }
             Timer::Delay(id) => {
-                self.touch(&id, turn, |service, _| service.wake());
+                self.touch_service(&id, turn, |service, _| service.wake());
             }
             Timer::Rollout(id) => {
-                self.touch(&id, turn, |_, _| ());
+                self.touch_service(&id, turn, |_, _| ());
             }
             Timer::Moves(id) => {
-                self.touch(&id, turn, Service::expire_moves);
+                self.touch_service(&id, turn, Service::expire_moves);
             }
             Timer::Kept(key) => self.expire(&key, turn),
             Timer::Hosts => self.probe_hosts(turn),
             Timer::Forget(key) => self.forget_volume(&key, turn),
             Timer::Search => self.on_search_timer(turn),
             Timer::Vacancies(id) => {
-                self.touch(&id, turn, Service::expire_vacancies);
+                self.touch_service(&id, turn, Service::expire_vacancies);
             }
             Timer::Reservation(id, key) => {
-                if self.touch(&id, turn, |one, cx| one.on_reservation_timer(&key, cx)) == Some(true)
-                {
+                let is_lost = self.touch_service(&id, turn, |service, cx| {
+                    service.on_reservation_timer(&key, cx)
+                });
+                if is_lost == Some(true) {
                     self.abandon(&id, &key, turn);
                 }
             }
@@ -228,7 +255,7 @@ impl Services {
                 self.evacuate(&agent_id, false, turn);
             }
             Timer::Balancer(name) => self.shared.expire_balancer(&name, turn.now, turn.step),
-            Timer::Informed => self.on_informed(),
+            Timer::Reconciliation => self.on_reconciled(),
             Timer::Sweep if self.shared.is_sweeping => {
                 self.shared.is_sweeping = false;
                 self.forget_unused_hosts(turn);

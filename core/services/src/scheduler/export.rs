@@ -15,7 +15,7 @@ use tepui_core::time::{Now, Time, Wall};
 use tepui_core::wire::{self, DecodeError};
 
 impl Services {
-    /// The state in which a new leader would begin at the time `at`.
+    /// Restores the scheduler from stored entries, as a new leader would at the time `at`.
     ///
     /// # Errors
     /// If the entries are invalid.
@@ -29,9 +29,10 @@ impl Services {
             wall: at,
         };
         let mut all = Services::restore(config, now, 1, Rng::from_seed(0, "reader"), entries)?;
-        // A leader does this in its first step. Until then no upgrade looks paused or held.
+        // A leader does this in its first step. Without it, no rolling update would appear paused
+        // or held.
         for id in Vec::from_iter(all.services.keys().cloned()) {
-            all.guide(&id, now);
+            all.load_rollout_plan(&id, now);
         }
         Ok(all)
     }
@@ -42,8 +43,8 @@ impl Services {
         &self.shared.config
     }
 
-    /// The entries that an export needs, written again from this state. A flight recording has the
-    /// state, but only placeholders for the entries.
+    /// Regenerates the stored entries that an export needs from the in-memory state. A flight
+    /// recording contains the state, but only placeholders for the entries.
     #[must_use]
     pub fn entries(&self) -> Entries {
         let mut writes = Writes::default();
@@ -73,7 +74,8 @@ impl Services {
         ))
     }
 
-    /// The tasks that move on request. Such moves are leases, which end with their leader.
+    /// The tasks that a user has requested to move. Moves are leases, and a new leader does not
+    /// continue them.
     #[must_use]
     pub fn moving_tasks(&self) -> BTreeSet<TaskId> {
         let all = self.services.values().flat_map(Service::moving_tasks);
@@ -91,6 +93,7 @@ impl Services {
     }
 }
 
+/// Stores the keys of the volumes whose data is missing, for exports.
 pub(super) fn store_missing(volumes: &BTreeSet<Arc<str>>, turn: &mut Turn<'_>) {
     if volumes.is_empty() {
         turn.step.delete(keys::MISSING.into());

@@ -1,4 +1,4 @@
-//! What is true of [`Services`] after every step.
+//! The invariants of [`Services`], which hold after every step.
 
 use super::Services;
 use crate::api::ActionKind;
@@ -107,7 +107,8 @@ fn wanted_is_deployed(state: &Services) -> Result<(), String> {
 
 fn tasks_have_owners(state: &Services) -> Result<(), String> {
     for (id, service) in &state.services {
-        // A large app is killed over several steps.
+        // The tasks of a large app are killed over several steps, and the app stays touched until
+        // then.
         if state.catalog.app(id).is_some() || state.touched.contains(id) {
             continue;
         }
@@ -125,9 +126,10 @@ fn kills_are_sent(state: &Services) -> Result<(), String> {
     for task in services.flat_map(|service| service.tasks().all().values()) {
         let is_listed = state.shared.kills.contains(&task.id);
         if task.unreachable_since.is_none() && task.kill.is_some() != is_listed {
-            return Err(match is_listed {
-                true => format!("{} is sent kills without a cause", task.id),
-                false => format!("{} is to be killed, but is sent no kill", task.id),
+            return Err(if is_listed {
+                format!("{} is sent kills without a cause", task.id)
+            } else {
+                format!("{} is to be killed, but is sent no kill", task.id)
             });
         }
     }

@@ -6,8 +6,8 @@ use alloc::format;
 use alloc::string::String;
 
 impl Services {
-    /// Describes the state that must outlast a failover and that the other read methods do not
-    /// show, by the names of its parts. The texts are only good for comparisons and for display.
+    /// Describes the state that must survive a failover and that no other read method shows, keyed
+    /// by the name of each part. The strings are only meant for comparison and display.
     #[must_use]
     pub fn lasting_state(&self) -> BTreeMap<String, String> {
         let mut parts = BTreeMap::new();
@@ -17,7 +17,7 @@ impl Services {
         parts.insert("the kept volumes".into(), format!("{:?}", self.kept));
         for running in self.deployments.iter() {
             let undo = (&running.groups_before, &running.enforced_before);
-            let text = format!("{:?} {undo:?}", running.brakes);
+            let text = format!("{:?} {undo:?}", running.rollout_state);
             parts.insert(format!("the deployment {}", running.plan.id), text);
         }
         for (id, service) in &self.services {

@@ -13,24 +13,27 @@ use tepui_core::ids::{AgentId, TaskId};
 const MOVES_MAX: usize = 1_000;
 
 impl Services {
-    /// The tasks whose use of CPUs the driver reports with [`crate::Request::CpuUse`].
+    /// The tasks whose CPU usage the driver must report with [`crate::Request::CpuUse`].
     #[must_use]
     pub fn measured_tasks(&self) -> Vec<Arc<Task>> {
         let services = self.services.values().filter(|one| one.measures_cpu());
         let tasks = services.flat_map(|service| service.tasks().all().values());
-        tasks.filter(|task| task.is_serving()).cloned().collect()
+        tasks.filter(|task| task.is_ready()).cloned().collect()
     }
 
+    /// Records the CPU usage of tasks, in thousandths of a CPU, and then autoscales their apps.
     pub(super) fn on_cpu_use(&mut self, uses: Vec<(TaskId, u64)>, turn: &mut Turn<'_>) {
         let mut apps = BTreeSet::new();
         for (task_id, milli) in uses {
             if let Some(id) = PathId::of_task(&task_id) {
-                self.with(&id, turn, |one, cx| one.on_cpu_use(task_id, milli, cx.now));
+                self.with_service(&id, turn, |service, cx| {
+                    service.on_cpu_use(task_id, milli, cx.now)
+                });
                 apps.insert(id);
             }
         }
         for id in &apps {
-            self.touch(id, turn, Service::follow_load);
+            self.touch_service(id, turn, Service::autoscale_to_load);
         }
     }
 
@@ -42,10 +45,14 @@ impl Services {
     ) {
         let name = Arc::from(name);
         for (id, traffic) in apps {
-            self.touch(id, turn, |one, cx| one.on_traffic(&name, *traffic, cx));
+            self.touch_service(id, turn, |service, cx| {
+                service.on_traffic(&name, *traffic, cx)
+            });
         }
     }
 
+    /// Handles [`crate::Request::Move`]. Skips unknown tasks, and rejects the whole request if any
+    /// other task cannot move.
     pub(super) fn start_moves(
         &mut self,
         mut moves: Vec<(TaskId, Option<AgentId>)>,
@@ -72,7 +79,9 @@ impl Services {
         }
         for (task_id, to) in moves {
             if let Some(id) = PathId::of_task(&task_id) {
-                self.touch(&id, turn, |one, cx| one.start_move(&task_id, to, cx));
+                self.touch_service(&id, turn, |service, cx| {
+                    service.start_move(&task_id, to, cx)
+                });
             }
         }
         Ok(())

@@ -1,7 +1,7 @@
 //! [`Services`]: passes requests, events and timeouts to the catalog, the deployments and the apps.
 //!
-//! Every step has the same end: the apps that were touched are steered, deployments advance, offers
-//! are used or declined, and kills are sent.
+//! Every step ends the same way: the touched apps converge towards their definitions, deployments
+//! advance, offers are used or declined, and kills are sent.
 
 mod affected;
 mod approval;
@@ -45,7 +45,8 @@ use tepui_core::scheduler::replicated::{Entries, Replicated};
 use tepui_core::time::{Now, Time};
 use tepui_core::wire::{self, DecodeError};
 
-/// How many tasks one step launches or kills by itself. The rest follows in the next steps.
+/// The maximum number of tasks that the scheduler launches or kills on its own in one step. The
+/// rest follow in later steps.
 const TASKS_PER_STEP_MAX: usize = 5_000;
 /// How many timers one step handles.
 const TIMERS_PER_STEP_MAX: usize = 10_000;
@@ -57,10 +58,10 @@ pub struct Services {
     deployments: Deployments,
     /// One for each app in the catalog, and for each removed app that still has tasks.
     services: BTreeMap<PathId, Service>,
-    /// The apps that must be steered.
+    /// The apps whose state has changed, and that must converge at the end of the step.
     touched: BTreeSet<PathId>,
     kept: data::KeptVolumes,
-    /// Set only while a deployment is being ended because it has failed.
+    /// The reason for the failure, while a failed deployment is being cancelled.
     failure: Option<String>,
     callbacks: BTreeSet<String>,
     framework_id: Option<FrameworkId>,
@@ -72,7 +73,7 @@ pub struct Services {
     data: data::Records,
 }
 
-/// The time and the results of the current step.
+/// The current step: its time, and the writes, calls and outputs that it has produced.
 struct Turn<'a> {
     now: Now,
     step: &'a mut Writes,
@@ -86,7 +87,7 @@ impl Turn<'_> {
 
 impl Services {
     /// Calls `act` with an app's service, if there is one.
-    fn with<T>(
+    fn with_service<T>(
         &mut self,
         id: &PathId,
         turn: &mut Turn<'_>,
@@ -103,18 +104,20 @@ impl Services {
         Some(act(service, &mut cx))
     }
 
-    /// Like [`Self::with`], and steers the app at the end of the step.
-    fn touch<T>(
+    /// Like [`Self::with_service`], and also schedules the app to converge at the end of the step.
+    fn touch_service<T>(
         &mut self,
         id: &PathId,
         turn: &mut Turn<'_>,
         act: impl FnOnce(&mut Service, &mut Context<'_>) -> T,
     ) -> Option<T> {
-        let result = self.with(id, turn, act)?;
+        let result = self.with_service(id, turn, act)?;
         self.touched.insert(id.clone());
         Some(result)
     }
 
+    /// Runs at the end of every step: fires due timers, converges the touched apps, launches tasks
+    /// on `offers`, and sends kills and calls to the master.
     fn end_step(&mut self, offers: &[Arc<Offer>], turn: &mut Turn<'_>) {
         for _ in 0..TIMERS_PER_STEP_MAX {
             let Some(timer) = self.shared.timers.pop_due(turn.now.mono) else {
@@ -122,10 +125,10 @@ impl Services {
             };
             self.on_timer(timer, turn);
         }
-        self.steer(turn);
+        self.converge(turn);
         if !offers.is_empty() {
             self.use_offers(offers, turn);
-            self.steer(turn);
+            self.converge(turn);
         }
         self.restart_for_secrets(turn);
         self.update_framework(&mut turn.step.calls);
@@ -136,7 +139,8 @@ impl Services {
         shared.pool.settle(turn.now, wants_offers, calls);
         let first_kill = calls.len();
         shared.kills.settle(turn.now, calls);
-        // The grace period can change without a restart, so the task may have an older one.
+        // Use the app's current grace period. It can change without a restart, so the task may have
+        // been launched with another one.
         for call in &mut calls[first_kill..] {
             if let Call::Kill { task_id, grace, .. } = call {
                 let service = PathId::of_task(task_id).and_then(|id| self.services.get(&id));
@@ -148,11 +152,13 @@ impl Services {
         self.budget = TASKS_PER_STEP_MAX;
     }
 
-    /// Steers the touched apps. The loop terminates, because an app is only touched again when a
-    /// deployment enters its next step, is promoted or fails.
-    fn steer(&mut self, turn: &mut Turn<'_>) {
-        // The step of a waiting app may begin when the others are steered. If it came first, it
-        // would kill tasks as surplus that this step needs.
+    /// Converges each touched app and advances its deployment, until the step's budget is spent.
+    ///
+    /// The loop terminates because an app is only touched again when a deployment enters its next
+    /// step, is promoted or fails.
+    fn converge(&mut self, turn: &mut Turn<'_>) {
+        // Apps that wait for their deployment step go last, because converging the others may start
+        // that step. Converging them earlier would kill tasks as surplus that the step needs.
         let mut waiting = BTreeSet::new();
         while self.budget > 0 {
             let id = match self.touched.pop_first() {
@@ -163,17 +169,18 @@ impl Services {
                 next => next.or_else(|| waiting.pop_first()),
             };
             let Some(id) = id else { break };
-            self.guide(&id, turn.now);
+            self.load_rollout_plan(&id, turn.now);
             self.update_data_hold(&id);
-            let is_finished = self.with(&id, turn, Service::steer) == Some(true);
+            let is_finished = self.with_service(&id, turn, Service::converge) == Some(true);
             if self.budget == 0 {
+                // The app may have more to do, so it continues in the next step.
                 self.touched.insert(id);
                 break;
             }
             if is_finished {
                 self.finish_action(&id, turn);
             } else {
-                self.judge(&id, turn);
+                self.evaluate_rollout(&id, turn);
             }
             self.watch_hosts_of(&id, turn.now);
             self.remove_if_terminated(&id, turn);
@@ -187,6 +194,7 @@ impl Services {
         !has_action && self.deployments.locking(id).is_some()
     }
 
+    /// Deletes all state of a removed app once its last task has stopped.
     fn remove_if_terminated(&mut self, id: &PathId, turn: &mut Turn<'_>) {
         let is_empty =
             |service: &Service| service.active().is_none() && service.tasks().all().is_empty();
@@ -206,23 +214,28 @@ impl Services {
         }
     }
 
-    /// The app that has waited longest chooses first. One that does not fit takes nothing.
+    /// Launches the missing tasks of all queued apps on `offers`. The app that has waited longest
+    /// chooses first. An app that does not fit leaves the offers to the next one.
     fn use_offers(&mut self, offers: &[Arc<Offer>], turn: &mut Turn<'_>) {
         self.review_reservations(offers, turn);
         // A reservation may have become idle.
-        self.steer(turn);
+        self.converge(turn);
         let queue: Vec<PathId> = self.shared.queue.iter().map(|(_, id)| id.clone()).collect();
         self.shared.has_kept_volumes = self.may_reclaim();
-        self.make_spares(turn.now);
+        self.create_spares(turn.now);
         for id in &queue {
             if self.budget == 0 {
                 break;
             }
-            let is_refilling = self.services.get(id).and_then(Service::refill).is_some();
+            let is_refilling = self
+                .services
+                .get(id)
+                .and_then(Service::refill_version)
+                .is_some();
             if self.place(id, offers, turn) && is_refilling {
-                // If the previous version keeps crashing, its tasks are missing again before the
-                // next offer comes. So the canaries get their turn on the same offers.
-                self.steer(turn);
+                // The offers went to the previous version. If that keeps crashing, it would take
+                // the next offers too, so give the canaries a turn now.
+                self.converge(turn);
                 self.place(id, offers, turn);
             }
         }
@@ -232,9 +245,10 @@ impl Services {
         }
     }
 
-    /// Returns whether the app has used an offer.
+    /// Launches an app's missing tasks on `offers`. Returns whether it used any of them.
     fn place(&mut self, id: &PathId, offers: &[Arc<Offer>], turn: &mut Turn<'_>) -> bool {
-        let has_acted = self.with(id, turn, |service, cx| service.place(offers, cx)) == Some(true);
+        let has_acted =
+            self.with_service(id, turn, |service, cx| service.place(offers, cx)) == Some(true);
         if has_acted {
             self.touched.insert(id.clone());
         }
@@ -265,7 +279,8 @@ impl Replicated for Services {
         for action in deployments.iter().flat_map(Running::actions) {
             match services.get_mut(&action.app) {
                 Some(service) => service.resume(action.kind, now.mono),
-                // The removed app has no tasks left, but others in its step have.
+                // The app was removed and has no tasks left, but its deployment step is still
+                // waiting for other apps.
                 None => {
                     let mut service = Service::new(action.app.clone());
                     service.resume(ActionKind::Stop, now.mono);
@@ -333,10 +348,16 @@ impl Replicated for Services {
 
     fn deadline(&self) -> Option<Time> {
         let shared = &self.shared;
-        let at_once = (!self.touched.is_empty()).then_some(Time::ZERO);
-        let others = [shared.pool.deadline(), shared.kills.deadline()];
-        let all = [at_once, shared.timers.next()].into_iter().chain(others);
-        all.flatten().min()
+        if !self.touched.is_empty() {
+            // The last step ran out of budget, so the next one is due immediately.
+            return Some(Time::ZERO);
+        }
+        let deadlines = [
+            shared.timers.next(),
+            shared.pool.deadline(),
+            shared.kills.deadline(),
+        ];
+        deadlines.into_iter().flatten().min()
     }
 
     fn tasks(&self) -> Vec<(TaskId, Option<AgentId>)> {

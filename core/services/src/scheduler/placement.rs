@@ -13,8 +13,8 @@ use tepui_core::ids::AgentId;
 use tepui_core::time::{Now, Wall};
 
 impl Services {
-    /// An app with its latest version, as if its step of an open deployment had begun. If its
-    /// upgrade waits for a person, this is [`Services::placement_until_approval`].
+    /// Describes an app in its latest version, as if its step in a running deployment had started.
+    /// If its rolling update waits for a user, returns [`Services::placement_until_approval`].
     pub fn placement(&self, id: &PathId) -> Option<AppPlacement> {
         if let Some(held) = self.placement_until_approval(id) {
             return Some(held);
@@ -23,17 +23,26 @@ impl Services {
         let service = self.services.get(id)?;
         let is_restart = self.deployments.is_restarting(id);
         let is_changing = is_restart || service.is_held() || service.active() != Some(&latest);
-        let action = is_restart.then_some(ActionKind::Restart);
+        let action = if is_restart {
+            Some(ActionKind::Restart)
+        } else {
+            None
+        };
+        let paused_at = if service.is_held() {
+            None
+        } else {
+            service.paused_at()
+        };
         Some(AppPlacement {
             is_changing,
             canaries: service.canaries(),
-            paused_at: service.paused_at().filter(|_| !service.is_held()),
+            paused_at,
             ..self.placement_after(&latest, action)
         })
     }
 
-    /// An app as it stays until a person promotes or resumes its upgrade: missing tasks start in
-    /// the previous version. `None` without such an upgrade.
+    /// Describes an app as it stays until a user promotes or resumes its rolling update: missing
+    /// tasks start in the previous version. Returns `None` if no rolling update is waiting.
     pub fn placement_until_approval(&self, id: &PathId) -> Option<AppPlacement> {
         let service = self.services.get(id)?;
         let previous = Arc::clone(service.version_until_approval()?);
@@ -44,8 +53,8 @@ impl Services {
         })
     }
 
-    /// The version that keeps the instances of an app until its canaries are promoted. `None` if
-    /// the planned `deployment` of `change` has no canaries for that app.
+    /// Returns the version that keeps running beside an app's canaries until they are promoted, or
+    /// `None` if the planned `deployment` of `change` has no canaries for that app.
     #[must_use]
     pub fn version_beside_canaries(
         &self,
@@ -58,18 +67,20 @@ impl Services {
         if after.app.rollout.canaries == 0 {
             return None;
         }
-        let brakes = self.initial_brakes(change, deployment);
-        // An upgrade that is held now will count as not approved once it is superseded.
+        let rollout_state = self.initial_rollout_state(change, deployment);
+        // A rolling update that is held now stays unapproved when it is superseded, so its fallback
+        // version still applies.
         let held = self.services.get(&app.id).filter(|one| one.is_held());
-        let served = held
+        let last_good = held
             .and_then(Service::fallback)
             .cloned()
-            .or_else(|| self.served_before_upgrade(app, &brakes, now))?;
-        let has_canaries = !after.adopts(&served) && self.needs_promotion(app, &served, &brakes);
-        has_canaries.then_some(served)
+            .or_else(|| self.fallback_version(app, &rollout_state, now))?;
+        let has_canaries =
+            !after.adopts(&last_good) && self.needs_promotion(app, &last_good, &rollout_state);
+        if has_canaries { Some(last_good) } else { None }
     }
 
-    /// Whether further tasks like those of `app` would work. `answers` tells whether an agent is
+    /// Estimates whether new tasks of `app` would work. `answers` returns whether an agent is
     /// connected.
     #[must_use]
     pub fn reliability(
@@ -96,16 +107,20 @@ impl Services {
         versions
     }
 
-    /// An app as if a deployment began `action` with this version now. For its canaries, see
-    /// [`Services::version_beside_canaries`].
+    /// Describes an app as if a deployment started `action` with this version now. For its
+    /// canaries, see [`Services::version_beside_canaries`].
     pub fn placement_after(
         &self,
         definition: &Arc<Definition>,
         action: Option<ActionKind>,
     ) -> AppPlacement {
         let id = &definition.app.id;
-        let hold = (definition.app.is_resident()).then(|| self.hold_of_volumes(id));
-        let (why_no_data, is_searching) = match hold.flatten() {
+        let hold = if definition.app.is_resident() {
+            self.hold_of_volumes(id)
+        } else {
+            None
+        };
+        let (why_no_data, is_searching) = match hold {
             Some(DataHold::Searching(_)) => (None, true),
             Some(hold) => (hold.explain(id).map(|(_, why)| why), false),
             None => (None, false),
@@ -123,11 +138,11 @@ impl Services {
         }
     }
 
-    /// The deployment that a change would start. Nothing is changed.
+    /// Returns the deployment that a change would start, without changing anything.
     ///
     /// # Errors
-    /// As the real request. Unlike a dry run, this includes the limit on deployments, and locks
-    /// unless `force` is set.
+    /// The same as for the real request. Unlike a dry run, this checks the limit on deployments,
+    /// and also locks unless `force` is set.
     pub fn plan(&mut self, change: &Change, force: bool, now: Now) -> Result<Changed, Error> {
         let step = &mut Writes::default();
         let changed = self.change(change, force, true, &mut super::Turn { now, step })?;
@@ -136,14 +151,14 @@ impl Services {
             .filter_map(|app| self.deployments.locking(&app.id))
             .map(|running| running.plan.id.clone())
             .collect();
-        let is_forced = force || matches!(change, Change::Rollback(_) | Change::Return(_));
+        let is_forced = force || matches!(change, Change::Rollback(_) | Change::AutoRevert(_));
         if !locks.is_empty() && !is_forced {
             return Err(Error::Locked(locks.into_iter().collect()));
         }
-        let most = self.shared.config.deployments_max;
+        let limit = self.shared.config.deployments_max;
         let adds_one = locks.is_empty() && !changed.deployment.apps.is_empty();
-        if adds_one && self.deployments.len() >= most {
-            return Err(Error::TooManyDeployments(most));
+        if adds_one && self.deployments.len() >= limit {
+            return Err(Error::TooManyDeployments(limit));
         }
         Ok(changed)
     }

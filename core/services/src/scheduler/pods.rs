@@ -5,8 +5,9 @@ use alloc::vec::Vec;
 use tepui_core::message::scheduler::Call;
 
 impl Services {
-    /// Replaces the kills of instances among the calls from `first` on. The agent would also end a
-    /// group after one kill, but it would add up the grace periods of two containers.
+    /// In `calls[first..]`, replaces each kill of a pod instance by one kill for each of its
+    /// containers. A single kill would also stop the whole group, but the grace periods of two
+    /// containers would then add up.
     pub(super) fn kill_containers(&self, first: usize, calls: &mut Vec<Call>) {
         for call in calls.split_off(first) {
             let task = match &call {
@@ -20,7 +21,7 @@ impl Services {
             calls.extend(task.mesos_ids().into_iter().map(|task_id| Call::Kill {
                 task_id,
                 agent_id: Some(task.agent.id.clone()),
-                // Each container was launched with its own.
+                // Each container was launched with its own grace period.
                 grace: None,
             }));
         }

@@ -1,4 +1,4 @@
-//! What can be read without a step.
+//! Read-only queries of the scheduler's state.
 
 use super::Services;
 use crate::api::{
@@ -39,14 +39,16 @@ impl Services {
     fn view(&self, definition: &Arc<Definition>) -> Option<AppView> {
         let id = &definition.app.id;
         let service = self.services.get(id)?;
-        // Until its step begins, the app follows the rules of the former version.
+        // Until its deployment step starts, the app still autoscales by the rules of the previous
+        // version.
         let is_scaled = definition.app.autoscale.is_some() && service.active() == Some(definition);
         Some(AppView {
-            instances: match is_scaled {
-                true => service.wanted() as u32,
-                false => definition.app.instances,
+            instances: if is_scaled {
+                service.wanted() as u32
+            } else {
+                definition.app.instances
             },
-            setback: service.setback().cloned(),
+            failed_deployment: service.failed_deployment().cloned(),
             secret_warning: service.secret_warning(definition, &self.shared.secrets),
             definition: Arc::clone(definition),
             counts: service.tasks().counts(),
@@ -63,18 +65,19 @@ impl Services {
         Some(versions.iter().rev().copied().collect())
     }
 
-    /// Which of the app's newest 100 versions have never served, and which one a rollback deploys.
+    /// Reports which of the app's newest 100 versions never had a ready task, and which version a
+    /// rollback would deploy.
     #[must_use]
     pub fn app_history(&self, now: Now, id: &PathId) -> Option<AppHistory> {
         let current = self.catalog.app(id)?;
         let versions = self.catalog.app_versions(id)?;
-        let unserved = self.services.get(id)?.unserved(now, &self.shared.config);
+        let unproven = self.services.get(id)?.unproven(now, &self.shared.config);
         let distrusted = self.services.get(id)?.distrusted();
         let newest = versions.iter().rev().take(HISTORY_MAX);
         let mut history = AppHistory::default();
         for one in newest.filter_map(|version| self.catalog.archive.get(id, *version)) {
-            if one.app.instances > 0 && unserved.contains(&one.last_config_change_at) {
-                history.never_served.push(one.version);
+            if one.app.instances > 0 && unproven.contains(&one.last_config_change_at) {
+                history.never_ready.push(one.version);
             } else if one.app != current.app && !distrusted.contains(&one.last_config_change_at) {
                 history.rollback_to.get_or_insert(one.version);
             }
@@ -127,7 +130,7 @@ impl Services {
             views.push(DeploymentView {
                 deployment: Arc::clone(&running.plan),
                 step: running.step(),
-                is_paused: running.brakes.is_paused,
+                is_paused: running.rollout_state.is_paused,
                 readiness: services.flat_map(Service::readiness_results).collect(),
             });
         }
@@ -141,7 +144,7 @@ impl Services {
         let agents_max = EXAMINED_MAX / self.shared.queue.len().max(1);
         let entry = |(id, service): (&PathId, &Service)| {
             let launching = service.queue_entry(now, &self.shared, agents_max.max(10));
-            launching.or_else(|| self.held_entry(id, service))
+            launching.or_else(|| self.waiting_for_step_entry(id, service))
         };
         self.services.iter().filter_map(entry).collect()
     }
@@ -151,16 +154,20 @@ impl Services {
     pub fn queue_entry(&self, now: Now, id: &PathId) -> Option<QueueEntry> {
         let service = self.services.get(id)?;
         let launching = service.queue_entry(now, &self.shared, EXAMINED_MAX);
-        launching.or_else(|| self.held_entry(id, service))
+        launching.or_else(|| self.waiting_for_step_entry(id, service))
     }
 
-    /// The entry of an app whose step has not begun.
-    fn held_entry(&self, id: &PathId, service: &Service) -> Option<QueueEntry> {
-        let sentence = self.why_held(id)?;
+    /// Returns the queue entry of an app that lacks tasks because its deployment step has not
+    /// started.
+    fn waiting_for_step_entry(&self, id: &PathId, service: &Service) -> Option<QueueEntry> {
+        let sentence = self.why_waiting_for_step(id)?;
         let definition = self.catalog.app(id)?;
-        let present = service.tasks().all().len();
-        let count = (definition.app.instances as usize).saturating_sub(present);
-        (count > 0).then(|| QueueEntry {
+        let existing = service.tasks().all().len();
+        let count = (definition.app.instances as usize).saturating_sub(existing);
+        if count == 0 {
+            return None;
+        }
+        Some(QueueEntry {
             definition: Arc::clone(definition),
             count,
             delay_left: core::time::Duration::ZERO,
@@ -172,7 +179,8 @@ impl Services {
         })
     }
 
-    fn why_held(&self, id: &PathId) -> Option<String> {
+    /// Explains that an app waits for an earlier step of its deployment, if it does.
+    fn why_waiting_for_step(&self, id: &PathId) -> Option<String> {
         let running = self.deployments.locking(id)?;
         let active = self.services.get(id)?.active().map(|active| active.version);
         if active == self.catalog.app(id).map(|wanted| wanted.version) {
@@ -192,58 +200,68 @@ impl Services {
         ))
     }
 
-    /// Why an app is not as it is defined; `None` if it is, or does not exist.
+    /// Explains why an app differs from its definition. Returns `None` if it matches, or does not
+    /// exist.
     #[must_use]
     pub fn why(&self, now: Now, id: &PathId) -> Option<String> {
         let service = self.services.get(id)?;
-        let state = (service.data_wait(&self.shared).map(|wait| wait.text))
+        let state = service
+            .data_wait(&self.shared)
+            .map(|wait| wait.text)
             .or_else(|| service.why_on_hold(now))
             .or_else(|| self.why_pending(now, id))
             .or_else(|| self.why_data_conflict(id))
-            .or_else(|| self.why_set_back(id))
+            .or_else(|| self.why_deployment_failed(id))
             .or_else(|| service.why_scaled(now));
         let latest = self.catalog.app(id);
         let warning = latest.and_then(|one| service.secret_warning(one, &self.shared.secrets));
         let parts = [state, warning, service.why_unapproved()];
         let parts: Vec<String> = parts.into_iter().flatten().collect();
-        (!parts.is_empty()).then(|| parts.join(" "))
+        if parts.is_empty() {
+            None
+        } else {
+            Some(parts.join(" "))
+        }
     }
 
     /// Explains a failed deployment, until the app is changed again.
-    fn why_set_back(&self, id: &PathId) -> Option<String> {
-        let setback = self.services.get(id)?.setback()?;
+    fn why_deployment_failed(&self, id: &PathId) -> Option<String> {
+        let failed_deployment = self.services.get(id)?.failed_deployment()?;
         let current = self.catalog.app(id)?;
-        let why = &setback.why;
-        match setback.outcome {
-            _ if !setback.is_current(current.version) => None,
-            Outcome::Reverted(to) => Some(format!("It has returned to version {to}. {why}")),
+        let why = &failed_deployment.why;
+        if !failed_deployment.is_current(current.version) {
+            return None;
+        }
+        match failed_deployment.outcome {
+            Outcome::Reverted(to) => Some(format!("It was rolled back to version {to}. {why}")),
             Outcome::Failed => Some(why.clone()),
             Outcome::Cancelled | Outcome::Superseded => None,
         }
     }
 
-    /// An app's deployment, if that is guarded, paused or a return.
+    /// The progress of an app's deployment, if it has `rollout` settings, is paused or is a
+    /// rollback.
     #[must_use]
     pub fn rollout(&self, now: Now, id: &PathId) -> Option<RolloutView> {
         self.services.get(id)?.rollout(now)
     }
 
-    /// The load of an app that scales by it.
+    /// The measured load of an app with autoscaling.
     #[must_use]
     pub fn load(&self, now: Now, id: &PathId) -> Option<LoadView> {
         self.services.get(id)?.load(now)
     }
 
-    /// What the tasks of an app wait for.
+    /// Explains what an app's tasks are waiting for. Returns the first reason that applies.
     pub(super) fn why_pending(&self, now: Now, id: &PathId) -> Option<String> {
         let service = self.services.get(id)?;
         let entry = || service.queue_entry(now, &self.shared, EXAMINED_MAX);
-        (self.why_held(id))
+        self.why_waiting_for_step(id)
             .or_else(|| service.data_wait(&self.shared).map(|wait| wait.text))
             .or_else(|| entry().map(|entry| entry.explanation.sentence))
-            // An upgrade that must kill first has no entry in the queue.
+            // A rolling update that must kill before it can launch has no queue entry.
             .or_else(|| service.action().and(service.why_no_secret(&self.shared)))
-            .or_else(|| service.why_too_small())
+            .or_else(|| service.why_undersized())
             .or_else(|| service.why_unsettled(&self.shared.balancers))
     }
 

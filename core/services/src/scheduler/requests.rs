@@ -33,7 +33,7 @@ impl Services {
             } => {
                 let changed = self.change(&change, force, dry_run, turn)?;
                 if !dry_run {
-                    self.note_author(&changed.deployment, &Rights::all(), turn);
+                    self.record_author(&changed.deployment, &Rights::all(), turn);
                 }
                 return Ok(Reply::Changed(changed));
             }
@@ -45,7 +45,7 @@ impl Services {
             } => {
                 let changed = self.change(&change, force, dry_run, turn)?;
                 if !dry_run {
-                    self.note_author(&changed.deployment, &rights, turn);
+                    self.record_author(&changed.deployment, &rights, turn);
                 }
                 return Ok(Reply::Changed(changed));
             }
@@ -60,20 +60,22 @@ impl Services {
                 if self.catalog.app(&id).is_none() {
                     return Err(Error::NoApp(id));
                 }
-                self.touch(&id, turn, Service::reset_delay);
+                self.touch_service(&id, turn, Service::reset_delay);
             }
             Request::Subscribe(url) => self.subscribe(url, turn)?,
             Request::Unsubscribe(url) => {
                 self.callbacks.remove(&url);
-                (turn.step).put(CALLBACKS.into(), wire::encode(&self.callbacks));
+                turn.step
+                    .put(CALLBACKS.into(), wire::encode(&self.callbacks));
             }
             Request::Balancer { name, removed } => {
-                (self.shared).on_balancer(&name, &removed, turn.now, turn.step)?;
+                self.shared
+                    .on_balancer(&name, &removed, turn.now, turn.step)?;
             }
             Request::Control(id, control) => self.control(&id, control, turn)?,
             Request::CpuUse(uses) => self.on_cpu_use(uses, turn),
             Request::Traffic { name, apps } => self.on_traffic(&name, &apps, turn),
-            Request::Rescale(id) => drop(self.touch(&id, turn, Service::rescale)),
+            Request::Rescale(id) => drop(self.touch_service(&id, turn, Service::rescale)),
             Request::Move(moves) => self.start_moves(moves, turn)?,
             Request::Spare(id, on) => return self.add_spare(&id, on, turn).map(Reply::Spare),
             Request::Wipe(key) => self.wipe_volume(&key, turn)?,
@@ -86,13 +88,14 @@ impl Services {
             Request::Secrets(versions) => self.on_secrets(versions, turn),
             Request::Probed(result) => {
                 if let Some(id) = PathId::of_task(&result.id.task_id) {
-                    self.touch(&id, turn, |service, cx| service.on_probed(result, cx));
+                    self.touch_service(&id, turn, |service, cx| service.on_probed(result, cx));
                 }
             }
         }
         Ok(Reply::Done)
     }
 
+    /// Deletes the kept volumes of the apps that the change with this version removed.
     fn wipe_removed(&mut self, version: Version, turn: &mut Turn<'_>) {
         for key in self.kept_since(version) {
             self.delete(&key, DeletionCause::Wiped, turn);
@@ -107,10 +110,12 @@ impl Services {
             return Err(Error::invalid("/callbackUrl", message));
         }
         self.callbacks.insert(url);
-        (turn.step).put(CALLBACKS.into(), wire::encode(&self.callbacks));
+        turn.step
+            .put(CALLBACKS.into(), wire::encode(&self.callbacks));
         Ok(())
     }
 
+    /// Returns the tasks that `selection` refers to.
     fn select(&self, selection: &Selection) -> Result<Vec<Arc<Task>>, Error> {
         let app = |id: &PathId| self.app(id).ok_or_else(|| Error::NoApp(id.clone()));
         Ok(match selection {
@@ -130,22 +135,25 @@ impl Services {
         })
     }
 
+    /// Handles [`Request::Kill`]. With `wipe`, also deletes the tasks' volumes.
     fn kill(&mut self, selection: &Selection, wipe: bool, turn: &mut Turn<'_>) -> Answer {
         let mut killed = Vec::new();
         for task in self.select(selection)? {
-            // A task that is ending on a replaced volume does not take that volume with it.
+            // Wipe only attached volumes. A task that is still stopping on a replaced volume must
+            // not delete it.
             if let Some(key) = &task.reservation
                 && wipe
                 && self.attached_agent(key).is_some()
             {
                 self.delete(key, DeletionCause::Wiped, turn);
             }
-            self.touch(task.app_id(), turn, |service, cx| {
+            self.touch_service(task.app_id(), turn, |service, cx| {
                 killed.extend(service.kill(&task.id, KillCause::Requested, cx));
             });
         }
-        if let (Selection::App { id, host }, true) = (selection, wipe) {
-            let idle = self.with(id, turn, |service, _| service.idle_on(host.as_deref()));
+        // Wiping a whole app includes the volumes that have no task.
+        if wipe && let Selection::App { id, host } = selection {
+            let idle = self.with_service(id, turn, |service, _| service.idle_on(host.as_deref()));
             for key in idle.iter().flatten() {
                 self.delete(key, DeletionCause::Wiped, turn);
             }
@@ -153,6 +161,8 @@ impl Services {
         Ok(Reply::Killed(killed))
     }
 
+    /// Validates and plans a change. Unless `dry_run` is set, also cancels the deployments that
+    /// conflict with it, stores it, and starts its deployment.
     pub(super) fn change(
         &mut self,
         change: &Change,
@@ -170,28 +180,30 @@ impl Services {
             .filter_map(|app| self.deployments.locking(app));
         let mut conflicts: BTreeSet<DeploymentId> = locks.map(|l| l.plan.id.clone()).collect();
         let undone = match change {
-            Change::Rollback(id) | Change::Return(id) => self.deployments.get(id),
+            Change::Rollback(id) | Change::AutoRevert(id) => self.deployments.get(id),
             _ => None,
         };
         let undone = undone.map(|running| Arc::clone(&running.plan));
         if let Some(id) = undone.as_ref().map(|plan| &plan.id) {
+            // A rollback is always forced, and always cancels the deployment that it undoes.
             conflicts.insert(id.clone());
         } else if !conflicts.is_empty() && !force && !dry_run {
             return Err(Error::Locked(conflicts.into_iter().collect()));
         }
-        let most = self.shared.config.deployments_max;
+        let limit = self.shared.config.deployments_max;
         let adds_one = conflicts.is_empty() && !proposal.apps.is_empty() && !dry_run;
-        if adds_one && self.deployments.len() >= most {
-            return Err(Error::TooManyDeployments(most));
+        if adds_one && self.deployments.len() >= limit {
+            return Err(Error::TooManyDeployments(limit));
         }
         let id = DeploymentId::new(&UpdateId::draw(&mut self.shared.rng).to_string());
-        let mut plan = deployments::plan(id, &proposal, |app| self.owes_upgrade(app));
-        let brakes = self.initial_brakes(change, &plan);
-        let is_paused = brakes.is_paused;
+        let mut plan = deployments::plan(id, &proposal, |app| self.must_replace_tasks(app));
+        let rollout_state = self.initial_rollout_state(change, &plan);
+        let is_paused = rollout_state.is_paused;
         let (apps, created) = self.outcome(change, &plan);
         let is_unchanged = proposal.is_empty();
         if is_unchanged {
-            // Clients wait until their app has the version of the answer.
+            // Return an existing version, because clients wait until their app has the version in
+            // the response.
             let newest = apps.iter().map(|definition| definition.version).max();
             plan.version = newest.unwrap_or_else(|| self.catalog.version());
         }
@@ -202,9 +214,10 @@ impl Services {
             }
             self.prepare(change, &deployment, turn);
             self.deploy(&deployment, proposal, turn);
-            (self.deployments).set_brakes(&deployment.id, brakes, turn.step);
+            self.deployments
+                .set_rollout_state(&deployment.id, rollout_state, turn.step);
             self.record_added_canaries(&deployment.id, turn);
-            self.dismiss_setbacks(change, turn);
+            self.dismiss_failed_deployments(change, turn);
             self.complete(change, undone.as_deref(), turn);
         }
         Ok(Changed {
@@ -217,6 +230,7 @@ impl Services {
         })
     }
 
+    /// Validates a change, and computes its differences from the catalog without applying them.
     pub(super) fn propose(&self, change: &Change, now: Now) -> Result<Proposal, Error> {
         let version = self.catalog.next_version(now.wall);
         let granted = |id: &PathId, index| self.services.get(id)?.granted(index);
@@ -224,8 +238,13 @@ impl Services {
         match change {
             Change::Apps { apps, mode } => {
                 for (index, (id, change)) in apps.iter().enumerate() {
-                    let place = (apps.len() > 1).then(|| format!("/({index})"));
-                    draft.change_app(id, change, *mode, &place.unwrap_or_default())?;
+                    // With several apps, the paths in errors start with the app's index.
+                    let place = if apps.len() > 1 {
+                        format!("/({index})")
+                    } else {
+                        String::new()
+                    };
+                    draft.change_app(id, change, *mode, &place)?;
                 }
             }
             Change::DeleteApp(id) => draft.delete_app(id)?,
@@ -239,14 +258,14 @@ impl Services {
             Change::ScaleGroup(id, factor) => draft.scale_group(id, *factor)?,
             Change::RevertGroup(id, version) => draft.revert_group(id, *version)?,
             Change::DeleteGroup(id) => draft.delete_group(id)?,
-            Change::Rollback(id) | Change::Return(id) => {
+            Change::Rollback(id) | Change::AutoRevert(id) => {
                 let running = self
                     .deployments
                     .get(id)
                     .ok_or_else(|| Error::NoDeployment(id.clone()))?;
                 let apps = match change {
-                    Change::Return(_) => self.returns(&running.plan, now),
-                    _ => self.rollbacks(&running.plan, now),
+                    Change::AutoRevert(_) => self.auto_revert_targets(&running.plan, now),
+                    _ => self.rollback_targets(&running.plan, now),
                 };
                 draft.undo(&apps, &running.groups_before, &running.enforced_before);
             }
@@ -257,18 +276,23 @@ impl Services {
         let mut proposal = draft.propose()?;
         self.roles.check(&proposal)?;
         if matches!(change, Change::KillAndScale(_)) {
-            // The tasks are killed at once. An app that waited for its step would replace them.
+            // Scale all apps in one step. The tasks are killed immediately, so an app that waited
+            // for a later step would replace them.
             proposal.ranks.fill(0);
         }
         Ok(proposal)
     }
 
-    /// The instances that remain without the selected tasks.
+    /// Returns the number of instances that each app has left without the selected tasks.
     fn scaled_down(&self, selection: &Selection) -> Result<BTreeMap<PathId, u32>, Error> {
         let mut remaining = BTreeMap::new();
         // A request that is repeated while its tasks drain must not scale twice.
         for task in self.select(selection)?.iter().filter(|t| t.kill.is_none()) {
-            let Some(app) = self.catalog.app(task.app_id()).map(|one| &one.app) else {
+            let Some(app) = self
+                .catalog
+                .app(task.app_id())
+                .map(|definition| &definition.app)
+            else {
                 continue;
             };
             if app.every_agent {
@@ -285,7 +309,8 @@ impl Services {
         Ok(remaining)
     }
 
-    /// See [`Changed::apps`] and [`Changed::created`]. Call this before the change is stored.
+    /// Returns the values for [`Changed::apps`] and [`Changed::created`]. Call this before the
+    /// change is stored.
     fn outcome(&self, change: &Change, plan: &Deployment) -> (Vec<Arc<Definition>>, bool) {
         match change {
             Change::Apps { apps, .. } => {
@@ -304,7 +329,8 @@ impl Services {
         }
     }
 
-    /// What a change does besides its deployment.
+    /// Applies the side effects of a change that must precede its deployment: keeping or deleting
+    /// volumes, killing selected tasks, pinning secrets, and emitting group events.
     fn prepare(&mut self, change: &Change, plan: &Deployment, turn: &mut Turn<'_>) {
         let removed = plan.apps.iter().filter(|app| app.after.is_none());
         for before in removed.filter_map(|app| app.before.as_ref()) {
@@ -313,7 +339,7 @@ impl Services {
         match change {
             Change::KillAndScale(selection) => {
                 for task in self.select(selection).unwrap_or_default() {
-                    self.touch(task.app_id(), turn, |service, cx| {
+                    self.touch_service(task.app_id(), turn, |service, cx| {
                         service.kill(&task.id, KillCause::Scaled, cx);
                     });
                 }
@@ -324,9 +350,9 @@ impl Services {
             Change::ScaleGroup(id, _) | Change::RevertGroup(id, _) | Change::DeleteGroup(id) => {
                 turn.emit(Event::GroupChanged(id.clone(), plan.version));
             }
-            Change::Rollback(_) | Change::Return(_) => {
+            Change::Rollback(_) | Change::AutoRevert(_) => {
                 self.roll_back_secrets(plan, turn);
-                // The volumes of a removed app are its own again.
+                // Skip the deletion below: a rollback gives a removed app its volumes back.
                 return;
             }
             Change::Apps { .. }
@@ -334,13 +360,16 @@ impl Services {
             | Change::Restart(_)
             | Change::Attach { .. } => {}
         }
-        // A new app does not inherit the volumes of a removed one whose tasks are still ending.
+        // A new app must not inherit the volumes of a removed app with the same id whose tasks are
+        // still stopping.
         for app in plan.apps.iter().filter(|app| app.before.is_none()) {
             self.delete_with_app(&app.id, turn);
         }
     }
 
-    /// What a change does once its apps exist. They launch nothing before the next offer.
+    /// Attaches the volumes that a rollback or an `Attach` change gives to apps. Call this after
+    /// the apps were created; they launch nothing before the next offer. `undone` is the deployment
+    /// that a rollback undoes.
     fn complete(&mut self, change: &Change, undone: Option<&Deployment>, turn: &mut Turn<'_>) {
         if let Some(undone) = undone {
             for key in self.kept_since(undone.version) {
@@ -348,7 +377,7 @@ impl Services {
             }
         }
         if let Change::Attach { volumes, replace } = change {
-            self.exchange(volumes, replace, turn);
+            self.swap_volumes(volumes, replace, turn);
         }
     }
 }

@@ -26,10 +26,10 @@ const ROLES_MAX: usize = 1_000;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Roles {
-    /// Whether each role has had volumes. Such a role outlives its group, because reservations can
-    /// only be released in offers to their role.
+    /// Each role, and whether it has ever had volumes. A role with volumes outlives its group,
+    /// because reservations can only be released through offers to their role.
     all: BTreeMap<Role, bool>,
-    /// Whether the master has other roles than these.
+    /// Whether the master's list of the framework's roles differs from `all`.
     is_outdated: bool,
 }
 
@@ -54,7 +54,8 @@ impl Roles {
         }
     }
 
-    /// Call this after each subscription.
+    /// Schedules the group roles to be sent to the master. Call this after each subscription, which
+    /// contains only the scheduler's own role.
     pub fn announce(&mut self) {
         self.is_outdated = !self.all.is_empty();
     }
@@ -68,6 +69,7 @@ impl Roles {
         self.all.values().any(|has_volumes| *has_volumes)
     }
 
+    /// Rejects a proposal that would exceed the limit on group roles.
     pub fn check(&self, proposal: &Proposal) -> Result<(), Error> {
         let roles = apps_after(proposal).filter_map(App::group_role);
         let new: BTreeSet<_> = roles.filter(|role| !self.all.contains_key(*role)).collect();
@@ -80,8 +82,9 @@ impl Roles {
 }
 
 impl Services {
-    /// Call this after the proposal was committed.
-    pub(super) fn note_roles(&mut self, proposal: &Proposal, step: &mut Writes) {
+    /// Adds the group roles that the proposal's apps use, and drops roles whose groups are gone and
+    /// that never had volumes. Call this after the proposal was committed.
+    pub(super) fn update_roles(&mut self, proposal: &Proposal, step: &mut Writes) {
         let all = &mut self.roles.all;
         let mut has_changed = false;
         for app in apps_after(proposal) {
@@ -114,16 +117,21 @@ impl Services {
         roles.chain(self.group_roles().cloned()).collect()
     }
 
-    /// The stored roles may include the scheduler's own, if its flag was changed since.
+    /// Returns the stored group roles, without the scheduler's own role. That can be among them if
+    /// `--mesos_role` was changed.
     fn group_roles(&self) -> impl Iterator<Item = &Role> {
         let roles = self.roles.all.keys();
         roles.filter(|role| **role != self.shared.config.role)
     }
 
-    /// Call this before the pool is settled.
+    /// Sends `UPDATE_FRAMEWORK` if the framework's roles have changed. Call this before
+    /// `Pool::settle`.
     pub(super) fn update_framework(&mut self, calls: &mut Vec<Call>) {
-        let is_due = core::mem::take(&mut self.roles.is_outdated) && self.framework_id.is_some();
-        let Some(info) = self.shared.config.framework.as_ref().filter(|_| is_due) else {
+        let is_outdated = core::mem::take(&mut self.roles.is_outdated);
+        if !is_outdated || self.framework_id.is_none() {
+            return;
+        }
+        let Some(info) = &self.shared.config.framework else {
             return;
         };
         let roles: Vec<Role> = self.group_roles().cloned().collect();
@@ -149,9 +157,14 @@ impl Services {
         else {
             return;
         };
-        let waiting = (shared.queue.iter()).filter_map(|(_, id)| self.services.get(id));
-        let apps = waiting.filter_map(|service| service.refill().or(service.active()));
-        let mut wanted: BTreeSet<_> = apps.filter_map(|one| one.app.group_role()).collect();
+        let waiting = shared
+            .queue
+            .iter()
+            .filter_map(|(_, id)| self.services.get(id));
+        let apps = waiting.filter_map(|service| service.refill_version().or(service.active()));
+        let mut wanted: BTreeSet<_> = apps
+            .filter_map(|definition| definition.app.group_role())
+            .collect();
         wanted.retain(|role| self.roles.all.contains_key(*role));
         let with_volumes = self
             .roles
@@ -163,8 +176,9 @@ impl Services {
                 .map(|(role, _)| role)
                 .chain([&shared.config.role]),
         );
-        // The driver would repeat a named suppression in its next subscription, which lacks that
-        // role. Each role has a call of its own, because the master may have refused the update.
+        // Suppress all roles without naming them: the driver would repeat named roles in its next
+        // subscription, which lacks the group roles. Revive each role in its own call, because the
+        // master may have rejected the update that added it.
         let suppress = Call::Suppress { roles: Vec::new() };
         let revive = |role: &Role| Call::Revive {
             roles: vec![role.clone()],

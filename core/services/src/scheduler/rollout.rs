@@ -1,11 +1,12 @@
-//! Pauses and promotes deployments, and ends or undoes those that fail.
+//! Pauses and promotes deployments, and cancels or rolls back those that fail.
 
 use super::{Services, Turn};
 use crate::api::{
-    ActionKind, AppDifference, Change, Control, Deployment, DeploymentId, Error, Outcome, Setback,
+    ActionKind, AppDifference, Change, Control, Deployment, DeploymentId, Error, FailedDeployment,
+    Outcome,
 };
 use crate::definition::{Definition, PathId, Version};
-use crate::deployments::Brakes;
+use crate::deployments::RolloutState;
 use crate::service::{RolloutPlan, Service, Verdict};
 use alloc::format;
 use alloc::string::String;
@@ -14,63 +15,86 @@ use alloc::vec::Vec;
 use tepui_core::time::Now;
 
 impl Services {
-    /// Tells an app what its deployment asks of it, unless it was told already.
-    pub(super) fn guide(&mut self, id: &PathId, now: Now) {
-        if self.services.get(id).is_some_and(Service::needs_guidance)
+    /// Gives an app the rollout plan of its current deployment, unless it already has one.
+    pub(super) fn load_rollout_plan(&mut self, id: &PathId, now: Now) {
+        if self
+            .services
+            .get(id)
+            .is_some_and(Service::needs_rollout_plan)
             && let Some(plan) = self.rollout_plan(id, now)
             && let Some(service) = self.services.get_mut(id)
         {
-            service.guide(plan);
+            service.set_rollout_plan(plan);
         }
     }
 
+    /// Computes the deadline, canaries and fallback version that apply to an app in the deployment
+    /// that locks it.
     fn rollout_plan(&self, id: &PathId, now: Now) -> Option<RolloutPlan> {
         let running = self.deployments.locking(id)?;
         let app = running.difference(id)?;
-        let brakes = &running.brakes;
+        let rollout_state = &running.rollout_state;
         let mut plan = RolloutPlan {
-            is_paused: brakes.is_paused,
-            is_return: brakes.is_return,
-            instances_before: app.before.as_ref().map_or(0, |one| one.app.instances),
+            is_paused: rollout_state.is_paused,
+            is_rollback: rollout_state.is_rollback,
+            instances_before: app
+                .before
+                .as_ref()
+                .map_or(0, |definition| definition.app.instances),
             ..RolloutPlan::default()
         };
         let Some(after) = &app.after else {
             return Some(plan);
         };
-        if !brakes.is_return {
+        // A rollback keeps the default rules: no deadline and no canaries.
+        if !rollout_state.is_rollback {
             plan.rules = after.app.rollout;
         }
         let is_upgrade = self.services.get(id)?.action() == Some(ActionKind::Restart);
-        if is_upgrade && (brakes.is_paused || plan.rules.canaries > 0) {
-            let served = self.served_before_upgrade(app, brakes, now);
-            plan.fallback = served.filter(|one| !after.adopts(one));
+        if is_upgrade && (rollout_state.is_paused || plan.rules.canaries > 0) {
+            let last_good = self.fallback_version(app, rollout_state, now);
+            plan.fallback = last_good.filter(|one| !after.adopts(one));
         }
-        let served = plan.fallback.as_ref();
-        if !served.is_some_and(|served| self.needs_promotion(app, served, brakes)) {
+        let needs_promotion = match &plan.fallback {
+            Some(fallback) => self.needs_promotion(app, fallback, rollout_state),
+            None => false,
+        };
+        if !needs_promotion {
             plan.rules.canaries = 0;
         }
         Some(plan)
     }
 
-    /// The newest version before a change whose configuration has served.
-    pub(super) fn last_served(&self, app: &AppDifference, now: Now) -> Option<Arc<Definition>> {
-        self.last_served_except(app, None, now)
-    }
-
-    /// The version in which a held upgrade starts missing tasks.
-    pub(super) fn served_before_upgrade(
+    /// Returns the newest version from before the change `app` that has had a ready task and is not
+    /// distrusted.
+    pub(super) fn last_good_version(
         &self,
         app: &AppDifference,
-        brakes: &Brakes,
         now: Now,
     ) -> Option<Arc<Definition>> {
-        // If a forced change has taken the upgrade over, the version before that change has the
-        // paused configuration too, and some of its tasks may have served.
-        let paused = app.after.as_ref().filter(|_| brakes.is_paused);
-        self.last_served_except(app, paused.map(|one| one.last_config_change_at), now)
+        self.last_good_version_except(app, None, now)
     }
 
-    fn last_served_except(
+    /// Returns the version from which missing tasks are launched while the rolling update `app` is
+    /// held.
+    pub(super) fn fallback_version(
+        &self,
+        app: &AppDifference,
+        rollout_state: &RolloutState,
+        now: Now,
+    ) -> Option<Arc<Definition>> {
+        // Skip the paused configuration. If a forced change took the rolling update over, the
+        // version before that change has the same configuration, and some of its tasks may have
+        // been ready.
+        let skipped = match &app.after {
+            Some(after) if rollout_state.is_paused => Some(after.last_config_change_at),
+            _ => None,
+        };
+        self.last_good_version_except(app, skipped, now)
+    }
+
+    /// Like [`Self::last_good_version`], but also skips the configuration `skipped`.
+    fn last_good_version_except(
         &self,
         app: &AppDifference,
         skipped: Option<Version>,
@@ -78,44 +102,51 @@ impl Services {
     ) -> Option<Arc<Definition>> {
         let before = app.before.as_ref()?;
         let service = self.services.get(&app.id)?;
-        let mut unserved = service.unserved(now, &self.shared.config);
-        unserved.extend(skipped);
-        let has_served = |one: &Arc<Definition>| {
-            let config = &one.last_config_change_at;
-            !unserved.contains(config) && !service.distrusted().contains(config)
+        let mut unproven = service.unproven(now, &self.shared.config);
+        unproven.extend(skipped);
+        let was_ready = |definition: &Arc<Definition>| {
+            let config = &definition.last_config_change_at;
+            !unproven.contains(config) && !service.distrusted().contains(config)
         };
         let versions = self.catalog.app_versions(&app.id)?.iter().rev();
         let older = versions
             .filter(|version| **version < before.version)
             .filter_map(|version| self.catalog.archive.get(&app.id, *version));
         let mut listed = core::iter::once(Arc::clone(before)).chain(older);
-        // Many forced changes can push the approved version off the list.
-        let approved = || service.unapproved().map(|one| Arc::clone(&one.approved));
-        listed.find(has_served).or_else(approved)
+        // Many forced changes can push the approved version out of the app's history.
+        let approved = || {
+            service
+                .unapproved()
+                .map(|unapproved| Arc::clone(&unapproved.approved))
+        };
+        listed.find(was_ready).or_else(approved)
     }
 
-    /// What [`Change::Rollback`] undoes. It has no canaries, so it skips a version that has failed
-    /// or was never promoted.
-    pub(super) fn rollbacks(&self, plan: &Deployment, now: Now) -> Vec<AppDifference> {
+    /// Returns the changes that [`Change::Rollback`] undoes, with each `before` set to the version
+    /// to restore. A rollback has no canaries, so it skips a version that failed or was never
+    /// promoted.
+    pub(super) fn rollback_targets(&self, plan: &Deployment, now: Now) -> Vec<AppDifference> {
         let back = |app: &AppDifference| {
             let mut target = app.clone();
             if let Some(before) = &app.before
                 && let Some(service) = self.services.get(&app.id)
                 && service.distrusted().contains(&before.last_config_change_at)
-                && let Some(served) = self.last_served(app, now)
+                && let Some(last_good) = self.last_good_version(app, now)
             {
-                target.before = Some(served);
+                target.before = Some(last_good);
             }
             target
         };
         plan.apps.iter().map(back).collect()
     }
 
-    /// What [`Change::Return`] undoes. A new app stays, so that no volume is removed with it.
-    pub(super) fn returns(&self, plan: &Deployment, now: Now) -> Vec<AppDifference> {
+    /// Returns the changes that [`Change::AutoRevert`] undoes, with each `before` set to the
+    /// version to restore. Apps without a good version are left out. So a new app stays, and its
+    /// volumes are safe.
+    pub(super) fn auto_revert_targets(&self, plan: &Deployment, now: Now) -> Vec<AppDifference> {
         let back = |app: &AppDifference| {
             let before = match app.after {
-                Some(_) => self.last_served(app, now),
+                Some(_) => self.last_good_version(app, now),
                 None => app.before.clone(),
             };
             Some(AppDifference {
@@ -126,6 +157,7 @@ impl Services {
         plan.apps.iter().filter_map(back).collect()
     }
 
+    /// Pauses, resumes or promotes a deployment.
     pub(super) fn control(
         &mut self,
         id: &DeploymentId,
@@ -136,85 +168,104 @@ impl Services {
             .deployments
             .get(id)
             .ok_or_else(|| Error::NoDeployment(id.clone()))?;
-        let mut brakes = running.brakes.clone();
+        let mut rollout_state = running.rollout_state.clone();
         let mut apps: Vec<PathId> = running.open().cloned().collect();
         match control {
-            Control::Pause => brakes.is_paused = true,
-            Control::Resume => brakes.is_paused = false,
+            Control::Pause => rollout_state.is_paused = true,
+            Control::Resume => rollout_state.is_paused = false,
             Control::Promote { force } => {
                 for app in &apps {
-                    self.guide(app, turn.now);
+                    self.load_rollout_plan(app, turn.now);
                 }
                 apps.retain(|app| self.services.get(app).is_some_and(|one| one.canaries() > 0));
-                let is_unproven = |app: &&PathId| !self.services[*app].canaries_serve();
+                let is_unproven = |app: &&PathId| !self.services[*app].canaries_are_ready();
                 if !force && let Some(app) = apps.iter().find(is_unproven) {
                     let message = format!(
-                        "Not all canaries of {app} serve. Wait for them, or promote with force."
+                        "Not all canaries of {app} are ready. Wait for them, or promote with force."
                     );
                     return Err(Error::invalid("/", message));
                 }
                 if apps.is_empty() {
                     return Err(Error::invalid("/", "No canaries wait for a promotion."));
                 }
-                brakes.promoted.extend(apps.iter().cloned());
+                rollout_state.promoted.extend(apps.iter().cloned());
             }
         }
-        // A repeated request must not begin the deadlines again.
-        if self.deployments.set_brakes(id, brakes, turn.step) {
+        // Reset the plans only after a change: a repeated request must not restart the deadlines.
+        if self
+            .deployments
+            .set_rollout_state(id, rollout_state, turn.step)
+        {
             for app in &apps {
-                self.touch(app, turn, |service, _| service.forget_guidance());
+                self.touch_service(app, turn, |service, _| service.reset_rollout_plan());
             }
         }
         Ok(())
     }
 
-    /// Call this after an app was steered whose action is not finished.
-    pub(super) fn judge(&mut self, app: &PathId, turn: &mut Turn<'_>) {
-        let verdict = self.with(app, turn, Service::judge).flatten();
-        let Some((verdict, running)) = verdict.zip(self.deployments.locking(app)) else {
+    /// Promotes or fails an app's deployment if that is due. Call this after [`Service::converge`]
+    /// if the app's action is not finished.
+    pub(super) fn evaluate_rollout(&mut self, app: &PathId, turn: &mut Turn<'_>) {
+        let Some(verdict) = self
+            .with_service(app, turn, Service::evaluate_rollout)
+            .flatten()
+        else {
+            return;
+        };
+        let Some(running) = self.deployments.locking(app) else {
             return;
         };
         let plan = Arc::clone(&running.plan);
-        let mut brakes = running.brakes.clone();
+        let mut rollout_state = running.rollout_state.clone();
         match verdict {
             Verdict::Promote => {
-                brakes.promoted.insert(app.clone());
-                self.deployments.set_brakes(&plan.id, brakes, turn.step);
-                self.touch(app, turn, |service, _| service.forget_guidance());
+                rollout_state.promoted.insert(app.clone());
+                self.deployments
+                    .set_rollout_state(&plan.id, rollout_state, turn.step);
+                self.touch_service(app, turn, |service, _| service.reset_rollout_plan());
             }
             Verdict::Fail(cause) => self.fail(app, &plan, &cause, turn),
         }
     }
 
+    /// Fails the deployment `plan` because of `app`. Rolls it back if the app has `autoRevert`, and
+    /// records the outcome for all of its apps.
     fn fail(&mut self, app: &PathId, plan: &Deployment, cause: &str, turn: &mut Turn<'_>) {
         let why = self.why_failed(app, cause, turn.now);
         let service = &self.services[app];
         let is_upgrade = service.action() == Some(ActionKind::Restart);
-        // This outlasts the restart if that has failed, so it can concern a later deployment.
+        // This stays true after the restart has failed, so it can also apply to a later deployment.
         let has_unproven_secrets = service.is_secret_restart();
-        let mut reverts = self.reverts(app);
-        // A version that only failed to get more instances is still good.
+        let mut reverts = self.should_auto_revert(app);
+        // Distrust the configuration only after a failed rolling update. One that merely failed to
+        // scale up is still good.
         if is_upgrade && let Some(config) = service.config() {
-            self.with(app, turn, |service, cx| service.distrust(config, cx));
+            self.with_service(app, turn, |service, cx| service.distrust(config, cx));
         }
-        let targets = self.returns(plan, turn.now);
-        reverts &= !targets.is_empty();
+        let targets = self.auto_revert_targets(plan, turn.now);
+        if targets.is_empty() {
+            // No app has a good version to roll back to.
+            reverts = false;
+        }
         if is_upgrade && has_unproven_secrets {
-            self.with(app, turn, |service, cx| service.blame_secrets(reverts, cx));
+            self.with_service(app, turn, |service, cx| {
+                service.mark_secrets_failed(reverts, cx)
+            });
         }
         self.failure = Some(why.clone());
         let mut successor = None;
         if reverts
-            && let Ok(changed) = self.change(&Change::Return(plan.id.clone()), true, false, turn)
+            && let Ok(changed) =
+                self.change(&Change::AutoRevert(plan.id.clone()), true, false, turn)
         {
             successor = Some(changed.deployment);
         }
-        // The rollback has ended the deployment, unless it was refused.
+        // This does nothing if the rollback has already cancelled the deployment.
         self.cancel(&plan.id, None, turn);
         self.failure = None;
         for id in plan.apps.iter().map(|app| &app.id) {
             let mut outcome = Outcome::Failed;
-            // If the cause is still in place, the app has not recovered.
+            // The rollback does not count if the app still gets the secret value that made it fail.
             let keeps_cause = has_unproven_secrets && id == app && !self.has_reverted_secrets(id);
             if successor.is_some()
                 && !keeps_cause
@@ -223,22 +274,27 @@ impl Services {
             {
                 outcome = Outcome::Reverted(target.version);
             }
-            let setback = setback(plan, successor.as_deref(), outcome, why.clone(), turn.now);
-            self.with(id, turn, |service, cx| service.set_setback(setback, cx));
+            let failed_deployment =
+                failed_deployment(plan, successor.as_deref(), outcome, why.clone(), turn.now);
+            self.with_service(id, turn, |service, cx| {
+                service.set_failed_deployment(failed_deployment, cx)
+            });
         }
     }
 
-    /// Whether the deployment is rolled back if it fails in this app.
-    fn reverts(&self, id: &PathId) -> bool {
+    /// Whether the deployment is rolled back automatically if it fails in this app.
+    fn should_auto_revert(&self, id: &PathId) -> bool {
         let service = &self.services[id];
         let running = self.deployments.locking(id);
         let before = running.and_then(|one| one.difference(id)?.before.as_ref());
-        // A rollback would only suspend an app that is slow to start again.
+        // If the deployment scales the app up from zero, a rollback would only suspend it again.
         let is_resumed = service.action() == Some(ActionKind::Scale)
             && before.is_some_and(|before| before.app.instances == 0);
         !is_resumed && service.active().is_some_and(|a| a.app.rollout.auto_revert)
     }
 
+    /// Builds the message for a failed deployment from its cause, the state of the app's tasks, and
+    /// any changed secrets.
     fn why_failed(&self, id: &PathId, cause: &str, now: Now) -> String {
         let service = &self.services[id];
         let mut sentences = alloc::vec![format!("The deployment failed in {id}: {cause}.")];
@@ -253,8 +309,9 @@ impl Services {
         sentences.join(" ")
     }
 
-    /// Ends the warning about a failed deployment for each app that `change` defines as it is.
-    pub(super) fn dismiss_setbacks(&mut self, change: &Change, turn: &mut Turn<'_>) {
+    /// Dismisses the warning about a failed deployment for each app whose current definition
+    /// `change` submits again.
+    pub(super) fn dismiss_failed_deployments(&mut self, change: &Change, turn: &mut Turn<'_>) {
         let mut ids = Vec::new();
         let mut groups = Vec::new();
         match change {
@@ -269,27 +326,31 @@ impl Services {
         }
         for id in ids {
             if let Some(latest) = self.catalog.app(id)
-                && let Some(setback) = self.services.get(id).and_then(Service::setback)
-                && setback.is_current(latest.version)
+                && let Some(failed_deployment) =
+                    self.services.get(id).and_then(Service::failed_deployment)
+                && failed_deployment.is_current(latest.version)
             {
-                self.with(id, turn, Service::dismiss_setback);
+                self.with_service(id, turn, Service::dismiss_failed_deployment);
             }
         }
     }
 }
 
-pub(super) fn setback(
+/// Builds the record of a deployment that did not succeed. `successor` is the deployment that
+/// replaced it or rolled it back.
+pub(super) fn failed_deployment(
     plan: &Deployment,
     successor: Option<&Deployment>,
     outcome: Outcome,
     why: String,
     now: Now,
-) -> Setback {
+) -> FailedDeployment {
+    // The record stays current until the app gets a version that is later than this one.
     let settled = match successor {
         Some(rollback) if outcome != Outcome::Superseded => rollback.version.max(plan.version),
         _ => plan.version,
     };
-    Setback {
+    FailedDeployment {
         deployment: plan.id.clone(),
         version: plan.version,
         outcome,

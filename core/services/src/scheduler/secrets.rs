@@ -9,18 +9,21 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use tepui_workload::SecretVersions;
 
-/// How many restarts one step begins. Their launches cause further steps.
+/// The maximum number of restarts that one step starts. Their launches trigger further steps, which
+/// start the rest.
 const RESTARTS_PER_STEP_MAX: usize = 100;
 const HINTS_MAX: usize = 100;
 
 impl Services {
+    /// Handles a new list of secret versions from the masters, and schedules all apps that use
+    /// secrets to converge.
     pub(super) fn on_secrets(&mut self, versions: SecretVersions, turn: &mut Turn<'_>) {
         self.shared.secrets = versions;
         let users = self.services.iter().filter(|(_, one)| one.uses_secrets());
         for id in users.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
-            // The former value may have been the cause of the failures.
+            // The previous value may have caused the failures, so retry without backoff.
             if self.has_old_secret(&id) {
-                self.with(&id, turn, Service::reset_delay);
+                self.with_service(&id, turn, Service::reset_delay);
             }
             self.touched.insert(id);
         }
@@ -31,30 +34,41 @@ impl Services {
         service.is_some_and(|service| service.has_old_secret(&self.shared.secrets))
     }
 
-    /// A running deployment is awaited and not cancelled, because it may include other apps.
+    /// Starts a restart for each app whose secrets have changed. An app that is locked by a
+    /// deployment waits; that deployment is not cancelled, because it may include other apps.
     pub(super) fn restart_for_secrets(&mut self, turn: &mut Turn<'_>) {
-        let room = (self.shared.config.deployments_max).saturating_sub(self.deployments.len());
+        let free_slots = self
+            .shared
+            .config
+            .deployments_max
+            .saturating_sub(self.deployments.len());
         let due = self
             .shared
             .with_old_secrets
             .iter()
             .filter(|id| self.deployments.locking(id).is_none() && !self.is_unapproved(id));
-        let due: Vec<PathId> = (due.take(room.min(RESTARTS_PER_STEP_MAX)).cloned()).collect();
+        let due: Vec<PathId> = due
+            .take(free_slots.min(RESTARTS_PER_STEP_MAX))
+            .cloned()
+            .collect();
         for id in &due {
             self.shared.with_old_secrets.remove(id);
-            // If the restart is rejected, it is tried again when the app is next steered.
+            // If the restart is rejected, it is retried the next time that the app converges.
             if self.has_old_secret(id)
-                && (self.change(&Change::Restart(id.clone()), false, false, turn)).is_ok()
+                && self
+                    .change(&Change::Restart(id.clone()), false, false, turn)
+                    .is_ok()
             {
-                self.with(id, turn, Service::begin_secret_restart);
+                self.with_service(id, turn, Service::begin_secret_restart);
             }
         }
         if !due.is_empty() {
-            self.steer(turn);
+            self.converge(turn);
         }
     }
 
-    /// Whether a restart would deploy an upgrade that a user has cancelled before its approval.
+    /// Whether a restart would deploy a rolling update that a user has cancelled before its
+    /// approval.
     fn is_unapproved(&self, id: &PathId) -> bool {
         self.services
             .get(id)
@@ -62,10 +76,11 @@ impl Services {
             .is_some()
     }
 
-    /// Call this before a rollback is deployed.
+    /// Pins the apps of a rollback to the secret values that worked. Call this before the rollback
+    /// is deployed.
     pub(super) fn roll_back_secrets(&mut self, plan: &Deployment, turn: &mut Turn<'_>) {
         for app in &plan.apps {
-            self.with(&app.id, turn, |service, cx| {
+            self.with_service(&app.id, turn, |service, cx| {
                 service.roll_back_secrets(plan.version, cx);
             });
         }
@@ -78,11 +93,13 @@ impl Services {
         service.has_reverted_secrets(latest, &self.shared.secrets)
     }
 
+    /// Returns a hint for each app in the proposal that refers to a secret which does not exist.
     pub(super) fn missing_secrets(&self, proposal: &Proposal) -> impl Iterator<Item = String> {
         let apps = proposal.apps.iter().filter_map(|app| app.after.as_ref());
         let known = &self.shared.secrets;
-        let hints =
-            apps.filter_map(|one| known.hint_for(one.app.id.as_str(), one.app.secret_names()));
+        let hints = apps.filter_map(|definition| {
+            known.hint_for(definition.app.id.as_str(), definition.app.secret_names())
+        });
         hints.take(HINTS_MAX)
     }
 }

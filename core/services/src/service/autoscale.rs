@@ -1,8 +1,9 @@
-//! Lets the number of instances follow the load.
+//! Autoscaling: adjusts the number of instances to the load.
 //!
-//! It rises at once, even by a part of the measurements, which is a lower bound. It falls only
-//! after all measurements were fresh and low for a while. Each decision follows a report, so an app
-//! without reports stays as it is. The number is stored, but is no version of the app.
+//! An app scales up immediately, even if some measurements are missing, because the rest are a
+//! lower bound. It scales down only after all measurements have been fresh and low for a while.
+//! Each decision is triggered by a report, so an app without reports stays as it is. The chosen
+//! number is stored, but does not create a version of the app.
 
 use super::tasks::Class;
 use super::{Context, Service};
@@ -17,28 +18,33 @@ use serde::{Deserialize, Serialize};
 use tepui_core::ids::TaskId;
 use tepui_core::time::{Now, Time};
 
+/// Measurements that are older than this are ignored.
 const FRESH: Duration = Duration::from_secs(20);
-/// For how long a load balancer that had traffic counts as missing. HAProxy goes on without the
-/// process that reports for it, but a retired one must not keep the instances forever.
-const SILENT_MAX: Duration = Duration::from_secs(3600);
-/// With more load balancers than this, silent ones are forgotten at once.
+/// How long an unregistered load balancer that had traffic blocks scaling down. HAProxy keeps
+/// running without the process that reports for it, but a retired load balancer must not block
+/// forever.
+const UNREGISTERED_MAX: Duration = Duration::from_secs(3600);
+/// With more load balancers than this, unregistered ones are forgotten immediately.
 const REPORTERS_MAX: usize = 200;
-/// The load may exceed the target by this many percent. So noise at a boundary adds no instance.
+/// The load may exceed the target by this percentage before the app scales up, so that noise adds
+/// no instance.
 const TOLERANCE_PERCENT: u64 = 10;
 
-const SUITED: &str = "Its instances suit its load.";
+const LOAD_IS_SUITED: &str = "Its instances suit its load.";
 
 /// The measurements of one app. They are not stored.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Load {
     cpu: BTreeMap<TaskId, (u64, Time)>,
     traffic: BTreeMap<Arc<str>, (Traffic, Time)>,
-    /// Since when load balancers that may still have traffic are no longer registered.
-    silent: BTreeMap<Arc<str>, Time>,
-    /// Since when fewer instances are enough, and the most that were needed since.
+    /// When each load balancer that may still have traffic was first found to be unregistered.
+    #[serde(rename = "silent")]
+    unregistered_since: BTreeMap<Arc<str>, Time>,
+    /// Since when fewer instances would be enough, and the highest number needed since then.
     low: Option<(Time, u32)>,
     idle_since: Option<Time>,
-    judged_at: Time,
+    #[serde(rename = "judged_at")]
+    evaluated_at: Time,
 }
 
 /// A sum of fresh measurements.
@@ -49,7 +55,17 @@ struct Sum {
     is_complete: bool,
 }
 
+/// The sums of all metrics of an app.
+#[derive(Default)]
+struct Sums {
+    cpu: Sum,
+    request_rate: Sum,
+    open_requests: Sum,
+}
+
 impl Sum {
+    /// Adds up the measurements that are fresh. Each item is one source's value and its time, or
+    /// `None` if that source has not reported.
     fn of(values: impl Iterator<Item = Option<(u64, Time)>>, now: Now) -> Sum {
         let mut sum = Sum::default();
         let mut all = 0;
@@ -64,7 +80,8 @@ impl Sum {
         sum
     }
 
-    /// The instances that are needed if each takes `percent` of `target` thousandths.
+    /// Returns how many instances this load needs if each handles `percent` percent of `target`.
+    /// Like the sum, `target` is in thousandths.
     fn instances(self, target: u64, percent: u64) -> u32 {
         let each = u128::from(target.max(1)) * u128::from(percent);
         u32::try_from((u128::from(self.milli) * 100).div_ceil(each)).unwrap_or(u32::MAX)
@@ -74,38 +91,47 @@ impl Sum {
 impl Service {
     /// How many instances the app should have now.
     pub fn wanted(&self) -> usize {
-        let defined = self.active.as_ref().map_or(0, |one| one.app.instances);
+        let defined = self
+            .active
+            .as_ref()
+            .map_or(0, |definition| definition.app.instances);
         self.scaled.unwrap_or(defined) as usize
     }
 
-    /// `None` also for a suspended app.
+    /// Returns the autoscaling rules, or `None` if the app has none or is suspended.
     fn autoscale(&self) -> Option<Autoscale> {
         let app = &self.active.as_ref()?.app;
         app.autoscale.filter(|_| app.instances > 0)
     }
 
-    /// Call this when a version was activated. The caller stores the service.
-    pub(super) fn rebound(&mut self, before: Option<&Definition>) {
+    /// Adapts the autoscaled number of instances to a newly activated version, and discards the
+    /// measurements. `before` is the previous version. The caller must store the service.
+    pub(super) fn adapt_autoscaling(&mut self, before: Option<&Definition>) {
         self.load = None;
-        let both = before
-            .zip(self.active.as_deref())
-            .filter(|(before, _)| before.app.instances > 0);
-        let (Some((before, after)), Some(rules)) = (both, self.autoscale()) else {
-            self.scaled = None;
-            self.reporters.clear();
-            return;
+        let rules = self.autoscale();
+        let (before, after, rules) = match (before, self.active.as_deref(), rules) {
+            (Some(before), Some(after), Some(rules)) if before.app.instances > 0 => {
+                (before, after, rules)
+            }
+            // The app is new, was suspended or does not autoscale: use the definition's number.
+            _ => {
+                self.scaled = None;
+                self.reporters.clear();
+                return;
+            }
         };
-        // Labels choose the load balancers of an app.
+        // Labels select the load balancers of an app, so different ones may report from now on.
         if before.app.labels != after.app.labels {
             self.reporters.clear();
         }
         if before.app.instances != after.app.instances {
-            // Nothing was measured that would allow fewer.
-            let present = self.scaled.unwrap_or(before.app.instances);
-            self.scaled = Some(rules.bounded(present.max(after.app.instances)));
+            // No measurement supports scaling down yet, so keep the higher number.
+            let current = self.scaled.unwrap_or(before.app.instances);
+            self.scaled = Some(rules.bounded(current.max(after.app.instances)));
             return;
         }
-        // A sleeping app wakes for a new version, so that the deployment shows whether that works.
+        // A new version wakes a sleeping app, so that the deployment shows whether the version
+        // works.
         let may_sleep = rules.min == 0 && after.adopts(before);
         self.scaled = self.scaled.map(|count| match count {
             0 if may_sleep => 0,
@@ -113,7 +139,7 @@ impl Service {
         });
     }
 
-    /// Returns to the number of instances in the definition.
+    /// Resets an autoscaled app to the number of instances in its definition.
     pub fn rescale(&mut self, cx: &mut Context<'_>) {
         self.load = None;
         if self.scaled.take().is_some() {
@@ -125,7 +151,8 @@ impl Service {
         self.autoscale().is_some_and(|rules| rules.cpu.is_some())
     }
 
-    /// Call [`Self::follow_load`] after all tasks of a report.
+    /// Records a task's CPU usage, in thousandths of a CPU. Call [`Self::autoscale_to_load`] after
+    /// the last task of a report.
     pub fn on_cpu_use(&mut self, task_id: TaskId, milli: u64, now: Now) {
         if self.measures_cpu() && self.tasks.get(&task_id).is_some() {
             let load = self.load.get_or_insert_default();
@@ -133,46 +160,55 @@ impl Service {
         }
     }
 
+    /// Records a load balancer's traffic report, and autoscales the app.
     pub fn on_traffic(&mut self, balancer: &Arc<str>, traffic: Traffic, cx: &mut Context<'_>) {
         if self.autoscale().is_some() {
             let load = self.load.get_or_insert_default();
-            (load.traffic).insert(Arc::clone(balancer), (traffic, cx.now.mono));
+            load.traffic
+                .insert(Arc::clone(balancer), (traffic, cx.now.mono));
             if self.reporters.insert(Arc::clone(balancer)) {
                 self.store(cx);
             }
-            self.follow_load(cx);
+            self.autoscale_to_load(cx);
         }
     }
 
-    /// How many of the wanted instances have a task. The others may never find room.
+    /// How many of the wanted instances have a task. The others may never fit on any agent.
     fn placed(&self) -> u32 {
         self.tasks.count(Class::is_instance).min(self.wanted()) as u32
     }
 
-    /// The use of CPUs, the rate of requests, and the open requests.
-    fn sums(&self, now: Now) -> [Sum; 3] {
+    /// Sums up the fresh measurements of all ready tasks and all load balancers.
+    fn sums(&self, now: Now) -> Sums {
         let Some(load) = &self.load else {
-            return Default::default();
+            return Sums::default();
         };
-        // A task that starts is busy with that, and not with requests.
-        let serving = self.tasks.all().values().filter(|task| task.is_serving());
-        let mut cpu = Sum::of(serving.map(|task| load.cpu.get(&task.id).copied()), now);
-        // The load of an instance that does not serve is unknown.
+        // Count only ready tasks: a starting task uses its CPU for startup, not for requests.
+        let ready = self.tasks.all().values().filter(|task| task.is_ready());
+        let mut cpu = Sum::of(ready.map(|task| load.cpu.get(&task.id).copied()), now);
+        // The load of an instance that is not ready is unknown.
         cpu.is_complete &= cpu.parts >= u64::from(self.placed());
-        let traffic = |part: fn(&Traffic) -> u64| {
-            let reports = self.reporters.iter().map(|name| load.traffic.get(name));
-            Sum::of(
-                reports.map(|one| one.map(|(one, at)| (part(one), *at))),
-                now,
-            )
+        let sum_traffic = |metric: fn(&Traffic) -> u64| {
+            let values = self.reporters.iter().map(|name| {
+                let (traffic, at) = load.traffic.get(name)?;
+                Some((metric(traffic), *at))
+            });
+            Sum::of(values, now)
         };
-        [cpu, traffic(|one| one.rate_milli), traffic(|one| one.open)]
+        Sums {
+            cpu,
+            request_rate: sum_traffic(|traffic| traffic.rate_milli),
+            open_requests: sum_traffic(|traffic| traffic.open),
+        }
     }
 
+    /// Stops waiting for reports from load balancers that have unregistered. One that still had
+    /// traffic is kept for [`UNREGISTERED_MAX`].
     fn forget_reporters(&mut self, cx: &mut Context<'_>) {
-        let (Some(load), count) = (&mut self.load, self.reporters.len()) else {
+        let Some(load) = &mut self.load else {
             return;
         };
+        let count = self.reporters.len();
         let balancers = &cx.shared.balancers;
         let now = cx.now.mono;
         self.reporters.retain(|name| {
@@ -181,81 +217,138 @@ impl Service {
             }
             let last = load.traffic.get(name);
             let was_idle = last.is_some_and(|(last, _)| last.rate_milli == 0 && last.open == 0);
-            let since = *load.silent.entry(Arc::clone(name)).or_insert(now);
-            !was_idle && now.since(since) < SILENT_MAX && count <= REPORTERS_MAX
+            let since = *load
+                .unregistered_since
+                .entry(Arc::clone(name))
+                .or_insert(now);
+            !was_idle && now.since(since) < UNREGISTERED_MAX && count <= REPORTERS_MAX
         });
-        (load.traffic).retain(|name, _| self.reporters.contains(name));
-        (load.silent).retain(|name, _| self.reporters.contains(name) && !balancers.has(name));
+        load.traffic.retain(|name, _| self.reporters.contains(name));
+        load.unregistered_since
+            .retain(|name, _| self.reporters.contains(name) && !balancers.has(name));
         if self.reporters.len() < count {
             self.store(cx);
         }
     }
 
-    pub fn follow_load(&mut self, cx: &mut Context<'_>) {
+    /// Scales the app up, down or to zero according to the latest measurements.
+    pub fn autoscale_to_load(&mut self, cx: &mut Context<'_>) {
         self.forget_reporters(cx);
-        let (Some(rules), Some(load)) = (self.autoscale(), &mut self.load) else {
+        let Some(rules) = self.autoscale() else {
+            return;
+        };
+        let Some(load) = &mut self.load else {
             return;
         };
         load.cpu.retain(|id, _| self.tasks.get(id).is_some());
-        let wanted = self.wanted() as u32;
+
         let now = cx.now.mono;
-        let [cpu, rate, open] = self.sums(cx.now);
-        let cpus = self.active.as_ref().map_or(0, |one| one.app.cpus.milli());
-        let targets = [
-            (rules.cpu).map(|share| (cpu, share.floor(cpus.unsigned_abs()))),
-            (rules.requests).map(|each| (rate, each.floor(1000))),
-        ];
-        let needed = |percent| {
-            let all = targets.iter().flatten();
-            let each = all.map(|(sum, target)| sum.instances(*target, percent));
-            rules.bounded(each.max().unwrap_or(0))
+        let current = self.wanted() as u32;
+        let sums = self.sums(cx.now);
+        let needed = self.instances_for_load(rules, &sums, 100);
+        let is_overloaded =
+            self.instances_for_load(rules, &sums, 100 + TOLERANCE_PERCENT) > current;
+        let is_deploying = self.action.is_some();
+        // A deployment keeps its instances, which must show that they become ready.
+        let enough = if is_deploying {
+            needed.max(self.placed())
+        } else {
+            needed
         };
-        // A deployment needs its instances to show that they serve.
-        let enough = needed(100).max(self.action.as_ref().map_or(0, |_| self.placed()));
-        let is_complete = targets.iter().flatten().all(|(sum, _)| sum.is_complete);
-        let may_fall = is_complete && cx.shared.is_informed;
-        let is_low = may_fall && enough < wanted;
-        let is_asked = rate.milli > 0 || open.milli > 0;
-        let may_sleep = may_fall && rules.min == 0 && self.action.is_none() && enough <= 1;
-        let is_idle = may_sleep && rate.is_complete && !is_asked;
+
+        let has_all_reports = (rules.cpu.is_none() || sums.cpu.is_complete)
+            && (rules.requests.is_none() || sums.request_rate.is_complete);
+        let may_scale_down = has_all_reports && cx.shared.is_reconciled;
+        let may_sleep = may_scale_down && rules.min == 0 && !is_deploying && enough <= 1;
+        let has_requests = sums.request_rate.milli > 0 || sums.open_requests.milli > 0;
+
         let Some(load) = &mut self.load else { return };
-        // What happened between two distant reports is unknown.
-        if now.since(core::mem::replace(&mut load.judged_at, now)) > FRESH {
-            (load.low, load.idle_since) = (None, None);
+        if now.since(load.evaluated_at) > FRESH {
+            // The load between two distant reports is unknown, so the waiting periods restart.
+            load.low = None;
+            load.idle_since = None;
         }
-        let (since, peak) = load.low.unwrap_or((now, 0));
-        load.low = is_low.then(|| (since, peak.max(enough)));
-        load.idle_since = load.idle_since.or(Some(now)).filter(|_| is_idle);
-        let next = match (load.idle_since, load.low) {
-            _ if wanted == 0 => needed(100) * u32::from(is_asked),
-            _ if needed(100 + TOLERANCE_PERCENT) > wanted => needed(100),
-            (Some(since), _) if now.since(since) >= rules.sleep_after => 0,
-            (_, Some((since, peak))) if now.since(since) >= rules.down_after => peak,
-            _ => wanted,
+        load.evaluated_at = now;
+        if may_scale_down && enough < current {
+            let (since, peak) = load.low.unwrap_or((now, 0));
+            load.low = Some((since, peak.max(enough)));
+        } else {
+            load.low = None;
+        }
+        if may_sleep && sums.request_rate.is_complete && !has_requests {
+            load.idle_since.get_or_insert(now);
+        } else {
+            load.idle_since = None;
+        }
+
+        let next = if current == 0 {
+            // Only a request wakes a sleeping app.
+            if has_requests { needed } else { 0 }
+        } else if is_overloaded {
+            needed
+        } else if let Some(since) = load.idle_since
+            && now.since(since) >= rules.sleep_after
+        {
+            0
+        } else if let Some((since, peak)) = load.low
+            && now.since(since) >= rules.down_after
+        {
+            peak
+        } else {
+            current
         };
-        if next != wanted {
-            (load.low, load.idle_since) = (None, None);
+        if next != current {
+            load.low = None;
+            load.idle_since = None;
             self.scaled = Some(next);
             self.store(cx);
         }
     }
 
-    /// Why the app sleeps, or has instances that its load may not ask for.
-    pub fn why_scaled(&self, now: Now) -> Option<String> {
-        let is_least = self.wanted() as u32 == self.autoscale()?.bounded(0);
-        let sentence = self.load(now).map(|load| load.sentence);
-        sentence.filter(|sentence| !is_least && sentence != SUITED)
+    /// Returns how many instances keep every metric at or below `percent` percent of its target,
+    /// within the bounds of `rules`.
+    fn instances_for_load(&self, rules: Autoscale, sums: &Sums, percent: u64) -> u32 {
+        let mut needed = 0;
+        if let Some(share) = rules.cpu {
+            let cpus_milli = self
+                .active
+                .as_ref()
+                .map_or(0, |active| active.app.cpus.milli());
+            let target = share.floor(cpus_milli.unsigned_abs());
+            needed = sums.cpu.instances(target, percent);
+        }
+        if let Some(requests_per_second) = rules.requests {
+            let target = requests_per_second.floor(1000);
+            needed = needed.max(sums.request_rate.instances(target, percent));
+        }
+        rules.bounded(needed)
     }
 
+    /// Explains why the app sleeps, or may have more instances than its load needs.
+    pub fn why_scaled(&self, now: Now) -> Option<String> {
+        let minimum = self.autoscale()?.bounded(0);
+        let sentence = self.load(now)?.sentence;
+        if self.wanted() as u32 == minimum || sentence == LOAD_IS_SUITED {
+            return None;
+        }
+        Some(sentence)
+    }
+
+    /// Returns the measured load, and a sentence that explains the number of instances. `None`
+    /// without autoscaling.
     pub fn load(&self, now: Now) -> Option<LoadView> {
         let rules = self.autoscale()?;
         let wanted = self.wanted() as u32;
-        let [cpu, rate, _] = self.sums(now);
+        let Sums {
+            cpu,
+            request_rate: rate,
+            ..
+        } = self.sums(now);
         let low = self.load.as_ref().and_then(|load| load.low);
         let sentence: String = match low {
             _ if wanted == 0 => "It sleeps, and the next request starts it.".into(),
             _ if rules.cpu.is_some() && !cpu.is_complete => {
-                "The use of CPUs is not known for all instances, so none is removed.".into()
+                "CPU usage is not known for all instances, so none is removed.".into()
             }
             _ if (rules.requests.is_some() || rules.min == 0) && !rate.is_complete => {
                 "A report of tepui haproxy is missing, so no instance is removed.".into()
@@ -266,7 +359,7 @@ impl Service {
                 format!("It scales down to {peak} in {seconds} s, if the load stays low.")
             }
             None if wanted == rules.max => "It has its maxInstances.".into(),
-            None => SUITED.into(),
+            None => LOAD_IS_SUITED.into(),
         };
         Some(LoadView {
             is_sleeping: wanted == 0,

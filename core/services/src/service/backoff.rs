@@ -8,7 +8,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::time::{Now, Time, Wall};
 
-/// The most characters of a status message that are stored.
+/// The maximum number of characters of a status message that are stored.
 const MESSAGE_MAX: usize = 2_000;
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -21,7 +21,7 @@ pub(super) struct Delay {
 }
 
 impl Delay {
-    /// Its length, and the time of the failure.
+    /// Returns the stored fields: the length of the delay, and the time of the failure.
     pub(super) fn stored(self) -> (Duration, Wall) {
         (self.length, self.failed_at)
     }
@@ -48,7 +48,8 @@ pub(super) fn elapsed(then: Wall, now: Now) -> Duration {
 }
 
 impl Service {
-    /// What is left of the backoff for the tasks that are launched next.
+    /// Returns the remaining backoff for the next launch. Canaries do not wait for a backoff that
+    /// the previous version caused.
     pub(super) fn delay_left(&self, now: Now) -> Duration {
         if self.is_held() && !self.is_refilling && self.is_previous_delayed(now) {
             return Duration::ZERO;
@@ -56,7 +57,7 @@ impl Service {
         self.whole_delay_left(now)
     }
 
-    /// Whether a backoff is running that a task of an earlier version has caused.
+    /// Whether a backoff is running that was caused by a task of an earlier configuration.
     pub(super) fn is_previous_delayed(&self, now: Now) -> bool {
         let Some((failure, config)) = self.last_failure.as_ref().zip(self.config()) else {
             return false;
@@ -74,6 +75,7 @@ impl Service {
         self.delay.is_some_and(|delay| delay.end >= time)
     }
 
+    /// Continues a stored backoff under a new leader, for the time that is left of it.
     pub(super) fn restore_delay(&mut self, delay: Option<Delay>, now: Now, shared: &mut Shared) {
         let Some(mut delay) = delay else { return };
         let left = delay.length.saturating_sub(elapsed(delay.failed_at, now));
@@ -91,23 +93,26 @@ impl Service {
         }
     }
 
-    /// Offers that were declined are needed again.
+    /// Requests offers again, because ones that were declined earlier may fit now.
     pub fn wake(&mut self) {
         self.is_woken = true;
     }
 
-    /// Lengthens the delay, because a task has ended by itself. The caller stores the service.
+    /// Starts or lengthens the backoff after a task exited unexpectedly. The caller must store the
+    /// service.
     pub(super) fn back_off(&mut self, task: &Task, cx: &mut Context<'_>) {
         let Some(backoff) = self.active.as_ref().map(|active| active.app.backoff) else {
             return;
         };
         let now = cx.now;
+        // After a long time without failures, the backoff starts from its first value again.
         let is_recent = |delay: &Delay| {
             elapsed(delay.failed_at, now) <= delay.length.saturating_add(backoff.max)
         };
         let length = match self.delay.filter(is_recent) {
-            // The task was launched before the last failure, so it was no retry. Otherwise the loss
-            // of one rack would delay a large app for minutes.
+            // The task was launched before the last failure, so it was not a retry and does not
+            // lengthen the delay. Otherwise the loss of one rack would delay a large app for
+            // minutes.
             Some(delay) if task.staged_at < delay.failed_at => {
                 if now.mono < delay.end {
                     return;
@@ -124,8 +129,8 @@ impl Service {
         cx.set_timer(Timer::Delay(self.id.clone()), length);
     }
 
-    /// The caller stores the service.
-    pub(super) fn note_failure(&mut self, task: &Task, message: &str, now: Now) {
+    /// Records `task` as the app's last failure. The caller must store the service.
+    pub(super) fn record_failure(&mut self, task: &Task, message: &str, now: Now) {
         self.last_failure = Some(Arc::new(Failure {
             task_id: task.id.clone(),
             state: task.reported,
@@ -138,7 +143,7 @@ impl Service {
     }
 }
 
-/// Limits a text that a task controls.
+/// Truncates a message whose length a task controls.
 pub(super) fn shortened(message: &str) -> String {
     message.chars().take(MESSAGE_MAX).collect()
 }

@@ -1,5 +1,5 @@
-//! Health checks and readiness checks. The leader's checks are probes that the driver makes. The
-//! results of an agent's check arrive in statuses.
+//! Health checks and readiness checks. The leader runs its checks as probes through the driver. The
+//! results of an agent's checks arrive in task statuses.
 
 use super::backoff::{elapsed, shortened};
 use super::{Context, Service, Shared, Timer, record};
@@ -21,41 +21,56 @@ use tepui_core::time::{Now, Time};
 /// not wait for a whole interval. Failures do not count during this time.
 const EAGER_MIN: Duration = Duration::from_millis(250);
 const EAGER_MAX: Duration = Duration::from_secs(5);
-/// A request may be waiting for an app that can sleep.
+/// The shortest probe interval for an app that can scale to zero, where a request may be waiting
+/// for the task.
 const WAKING_MIN: Duration = Duration::from_millis(10);
 /// A probe is repeated if it has no result this long after its timeout.
 const LOST_AFTER: Duration = Duration::from_secs(5);
 
+/// Returns the checks that apply to a task: all health checks, and the readiness check until it has
+/// passed.
 fn check_ids(task: &Task) -> impl Iterator<Item = CheckId> + use<> {
     let health = (0..task.definition.app.health_checks.len()).map(CheckId::Health);
-    health.chain((!task.is_ready).then_some(CheckId::Readiness))
+    let readiness = if task.passed_readiness_check {
+        None
+    } else {
+        Some(CheckId::Readiness)
+    };
+    health.chain(readiness)
 }
 
+/// Whether the task's app can scale to zero.
 fn can_sleep(task: &Task) -> bool {
     let rules = task.definition.app.autoscale;
     rules.is_some_and(|one| one.min == 0)
 }
 
-/// Whether the leader makes this health check. An agent waits for the check's delay, and then for
-/// whole intervals. A request may be waiting for an app that can sleep, so the leader makes that
-/// check too, until it has a result.
+/// Whether the leader sends probes for this health check.
+///
+/// It also does so for an agent's network check until that has a result, if the app can scale to
+/// zero. A request may be waiting, and the agent would first wait for the check's delay and then
+/// for whole intervals.
 fn is_probed(task: &Task, index: usize) -> bool {
     let protocol = task.definition.app.health_checks[index].protocol;
     let is_awaited = can_sleep(task) && task.health[index].alive.is_none();
     !protocol.is_by_agent() || (is_awaited && protocol != HealthProtocol::Command)
 }
 
-/// The time until the next probe of a task that has not passed yet.
+/// Returns the time until the next probe of a task that has not passed yet: a quarter of the task's
+/// age, within limits.
 fn eager_interval(task: &Task, check: &HealthCheck, now: Now) -> Duration {
     let age = task.started_at.map(|at| elapsed(at, now));
-    let least = match can_sleep(task) {
-        true => WAKING_MIN,
-        false => EAGER_MIN,
+    let least = if can_sleep(task) {
+        WAKING_MIN
+    } else {
+        EAGER_MIN
     };
     let eager = (age.unwrap_or_default() / 4).clamp(least, EAGER_MAX);
     check.interval.min(eager)
 }
 
+/// Whether failures of this health check are still ignored: the task is within the grace period,
+/// and has never passed the check.
 fn is_in_grace(task: &Task, index: usize, now: Now) -> bool {
     let grace = task.definition.app.health_checks[index].grace_period;
     let is_young = task.started_at.is_none_or(|at| elapsed(at, now) < grace);
@@ -63,7 +78,8 @@ fn is_in_grace(task: &Task, index: usize, now: Now) -> bool {
 }
 
 impl Service {
-    /// Plans the first probes of a task that is running, and cancels those of any other.
+    /// Schedules the first probes of a running task. Cancels the probes of a task in any other
+    /// state.
     pub(super) fn start_checks(&self, task: &Task, now: Now, shared: &mut Shared) {
         if task.state() != TaskState::Running {
             self.stop_checks(task, shared);
@@ -72,7 +88,8 @@ impl Service {
         for check in check_ids(task) {
             let wait = match check {
                 CheckId::Health(index) if !is_probed(task, index) => continue,
-                // After a failover the probes of all tasks would otherwise be due at once.
+                // The task already has a result, as after a failover. Spread the probes out, or
+                // those of all tasks would be due at once.
                 CheckId::Health(index) if task.health[index].alive.is_some() => {
                     let interval = task.definition.app.health_checks[index].interval;
                     shared.rng.between(Duration::ZERO, interval)
@@ -90,28 +107,30 @@ impl Service {
         }
     }
 
-    /// The readiness check applies without a restart, so it is that of the active version.
+    /// Returns the readiness check of the active version. A change to it applies without a restart.
     pub(super) fn readiness_check(&self) -> Option<&ReadinessCheck> {
         self.active.as_ref()?.app.readiness_checks.first()
     }
 
-    /// An outdated task keeps its own check. It stays after a cancelled deployment, and would
-    /// otherwise never be ready.
+    /// Returns the readiness check for `task`. An outdated task uses the check of its own version:
+    /// it may stay after a cancelled deployment, and might never pass the new check.
     fn readiness_check_of<'a>(&'a self, task: &'a Task) -> Option<&'a ReadinessCheck> {
-        match task.is_outdated {
-            true => task.definition.app.readiness_checks.first(),
-            false => self.readiness_check(),
+        if task.is_outdated {
+            task.definition.app.readiness_checks.first()
+        } else {
+            self.readiness_check()
         }
     }
 
-    /// Call this when a version is activated.
+    /// Applies the readiness check of a newly activated version to a task that is still waiting to
+    /// pass one.
     pub(super) fn renew_readiness(&mut self, task: &Task, cx: &mut Context<'_>) {
-        if task.is_ready || task.is_outdated {
+        if task.passed_readiness_check || task.is_outdated {
             return;
         }
         if self.readiness_check().is_none() {
             cancel(&task.id, CheckId::Readiness, cx.shared);
-            self.update(&task.id, cx, |task| task.is_ready = true);
+            self.update(&task.id, cx, |task| task.passed_readiness_check = true);
         } else if task.state() == TaskState::Running {
             let timer = Timer::Check(task.id.clone(), CheckId::Readiness);
             cx.set_timer(timer, Duration::ZERO);
@@ -124,6 +143,7 @@ impl Service {
         current.filter_map(|task| Some((self.id.clone(), task.readiness.clone()?)))
     }
 
+    /// Sends the next probe of a check, and schedules a retry in case its result is lost.
     pub fn on_check_timer(&mut self, task_id: &TaskId, check: CheckId, cx: &mut Context<'_>) {
         let Some(task) = self.tasks.get(task_id) else {
             return;
@@ -156,15 +176,17 @@ impl Service {
         cx.step.emit(Output::Probe(probe));
     }
 
+    /// Handles the result of a probe, and schedules the next one. Ignores the result unless it is
+    /// for the check's latest probe.
     pub fn on_probed(&mut self, result: ProbeResult, cx: &mut Context<'_>) {
         let id = result.id;
         let key = (id.task_id, id.check);
-        let pending = cx.shared.probes.get(&key).copied();
-        let is_latest =
-            |(serial, _): &(u64, Time)| (id.term, id.serial) == (cx.shared.term, *serial);
-        let Some((_, started)) = pending.filter(is_latest) else {
+        let Some(&(serial, started)) = cx.shared.probes.get(&key) else {
             return;
         };
+        if id.term != cx.shared.term || id.serial != serial {
+            return;
+        }
         cx.shared.probes.remove(&key);
         let interval = match id.check {
             CheckId::Health(index) => self.on_health_probe(&key.0, index, result.outcome, cx),
@@ -177,7 +199,8 @@ impl Service {
         }
     }
 
-    /// Returns the time between this probe and the next one, if there is one.
+    /// Records the result of a health probe, and kills the task after too many failures. Returns
+    /// the interval until the next probe, or `None` to stop probing.
     fn on_health_probe(
         &mut self,
         task_id: &TaskId,
@@ -218,12 +241,16 @@ impl Service {
         }
         let after = self.record_health(&task, index, failure.as_deref(), cx)?;
         let failures = after.health[index].consecutive_failures;
-        let most = check.max_consecutive_failures;
-        let Some(reason) = failure.filter(|_| most > 0 && failures >= most) else {
+        let Some(reason) = failure else {
             return Some(check.interval);
         };
-        // A leader that is cut off fails all its probes. Its tasks are not at fault.
-        if !cx.shared.is_informed {
+        // A limit of 0 means that the task is never killed.
+        let limit = check.max_consecutive_failures;
+        if limit == 0 || failures < limit {
+            return Some(check.interval);
+        }
+        // A leader that is cut off from the network fails all its probes, even for healthy tasks.
+        if !cx.shared.is_reconciled {
             return Some(check.interval);
         }
         cx.emit(Event::UnhealthyKill {
@@ -234,7 +261,8 @@ impl Service {
         None
     }
 
-    /// The agent applies the grace period, and kills the task after too many failures.
+    /// Records the health that an agent reported in a status. The agent itself applies the grace
+    /// period, and kills the task after too many failures.
     pub(super) fn on_agent_check(
         &mut self,
         status: &TaskStatus,
@@ -248,28 +276,35 @@ impl Service {
         let Some(index) = checks.position(|check| check.protocol.is_by_agent()) else {
             return;
         };
-        self.on_agent_result(&task, index, (status, passed), cx);
+        self.on_agent_result(&task, index, status, passed, cx);
     }
 
-    /// The result of the health check with this index.
+    /// Records an agent's result for the health check `index`, unless it only repeats the known
+    /// result.
     pub(super) fn on_agent_result(
         &mut self,
         task: &Task,
         index: usize,
-        (status, passed): (&TaskStatus, bool),
+        status: &TaskStatus,
+        passed: bool,
         cx: &mut Context<'_>,
     ) {
-        let is_repeated = passed || status.reason == Some(Reason::Reconciliation);
-        if !(is_repeated && task.health[index].alive == Some(passed)) {
-            // Reconciliations, older agents and other executors do not name the cause.
-            let cause = status
-                .message
-                .strip_prefix(HEALTH_CHECK_FAILED)
-                .unwrap_or("the agent has reported a failure");
-            self.record_health(task, index, (!passed).then_some(cause), cx);
+        // Every new failure counts, but reconciliation only repeats the last result.
+        let is_new_failure = !passed && status.reason != Some(Reason::Reconciliation);
+        if !is_new_failure && task.health[index].alive == Some(passed) {
+            return;
         }
+        // Statuses from reconciliation, older agents and other executors do not include the cause.
+        let cause = status
+            .message
+            .strip_prefix(HEALTH_CHECK_FAILED)
+            .unwrap_or("the agent has reported a failure");
+        let failure = if passed { None } else { Some(cause) };
+        self.record_health(task, index, failure, cx);
     }
 
+    /// Records one result of the health check `index`, and emits its events. `failure` is the
+    /// cause, or `None` for a success. Returns the updated task.
     pub(super) fn record_health(
         &mut self,
         before: &Task,
@@ -294,10 +329,10 @@ impl Service {
                 health.last_success = Some(now);
             }
         })?;
-        // Storing every result would fill the masters' log.
+        // Store only changes: storing every result would fill the masters' log.
         if task.health[index].alive != before.health[index].alive {
             record::store_task(&task, cx.step);
-            if task.is_on_trial && task.state() == TaskState::Running {
+            if task.awaits_min_uptime && task.state() == TaskState::Running {
                 // The minimum uptime counts only while all checks pass.
                 self.set_deadline(&task, cx.now, cx.shared);
             }
@@ -306,9 +341,8 @@ impl Service {
             let task = Arc::clone(&task);
             cx.emit(Event::HealthCheckFailed { task, check: index });
         }
-        if let Some(alive) = task
-            .is_healthy()
-            .filter(|now| Some(*now) != before.is_healthy())
+        if let Some(alive) = task.is_healthy()
+            && before.is_healthy() != Some(alive)
         {
             let task = Arc::clone(&task);
             cx.emit(Event::HealthChanged { task, alive });
@@ -316,6 +350,8 @@ impl Service {
         Some(task)
     }
 
+    /// Records the result of a readiness probe. Returns the interval until the next probe, or
+    /// `None` once the check has passed.
     fn on_readiness_probe(
         &mut self,
         task_id: &TaskId,
@@ -327,27 +363,38 @@ impl Service {
             ProbeOutcome::Response(response) => Some(response),
             ProbeOutcome::Connected | ProbeOutcome::Failed(_) => None,
         };
-        let ready = (response.as_ref()).is_some_and(|one| check.statuses.contains(&one.status));
+        let ready = response
+            .as_ref()
+            .is_some_and(|one| check.statuses.contains(&one.status));
         let result = ReadinessResult {
             name: check.name.clone(),
             task_id: task_id.clone(),
             ready,
-            last_response: response.filter(|_| check.preserve_last_response),
+            last_response: if check.preserve_last_response {
+                response
+            } else {
+                None
+            },
         };
         let interval = check.interval;
         let task = self.tasks.modify(task_id, |task| {
-            (task.is_ready, task.readiness) = (ready, Some(result));
+            task.passed_readiness_check = ready;
+            task.readiness = Some(result);
         })?;
         if ready {
             record::store_task(&task, cx.step);
+            return None;
         }
-        (!ready).then_some(interval)
+        Some(interval)
     }
 }
 
 /// The message for a task that was killed because of a health check.
 pub(super) fn why_killed(task: &Task) -> String {
-    let mut failing = task.health.iter().filter(|one| one.alive == Some(false));
+    let mut failing = task
+        .health
+        .iter()
+        .filter(|health| health.alive == Some(false));
     let start = "The task was killed: its health check failed";
     match failing.find_map(|health| health.last_failure_cause.as_deref()) {
         Some(cause) => format!("{start} ({}).", cause.trim_end_matches('.')),
@@ -364,6 +411,7 @@ fn absolute(path: &str) -> String {
     format!("/{}", path.strip_prefix('/').unwrap_or(path))
 }
 
+/// Returns the host and port that a health check connects to, if they are known.
 fn target<'a>(task: &'a Task, check: &HealthCheck) -> Option<(&'a str, u16)> {
     match check.port {
         Some(port) => Some((task.address()?, port)),
@@ -403,9 +451,10 @@ fn readiness_probe(id: ProbeId, task: &Task, check: &ReadinessCheck) -> Option<P
     let (host, port) = task.endpoint(index)?;
     Some(Probe {
         id,
-        protocol: match check.https {
-            true => ProbeProtocol::Https,
-            false => ProbeProtocol::Http,
+        protocol: if check.https {
+            ProbeProtocol::Https
+        } else {
+            ProbeProtocol::Http
         },
         host: host.into(),
         port,

@@ -1,4 +1,4 @@
-//! What all apps share, and what a step passes to them.
+//! The state that all apps share, and the context of a step.
 
 use super::drain::Balancers;
 use super::hosts::Hosts;
@@ -22,40 +22,41 @@ const SWEEP: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Timer {
-    /// The launch timeout of a task, the end of its trial, or the next stage of its unreachable
+    /// A task's launch timeout, the end of its minimum uptime, or the next stage of its unreachable
     /// strategy.
     Task(TaskId),
-    /// The next probe.
+    /// The next probe of a task's check is due.
     Check(TaskId, CheckId),
     /// The end of an app's backoff.
     Delay(PathId),
-    /// The next look at an app on every agent that is being deployed.
+    /// The next review of the vacant agents of an every-agent app that is being deployed.
     Vacancies(PathId),
-    /// A reservation that was never seen is given up.
+    /// A requested reservation has not appeared in any offer, and is abandoned.
     Reservation(PathId, Arc<str>),
-    /// The master has stopped asking to leave the agent.
+    /// The master has stopped sending inverse offers for the agent, so its tasks can stay.
     Stay(AgentId),
-    /// The reconciliation takes too long to wait for it.
-    Informed,
+    /// Reconciliation has timed out, and the scheduler continues without it.
+    #[serde(rename = "Informed")]
+    Reconciliation,
     /// A search for reservations without an owner ends, or the next one begins.
     Sweep,
-    /// A load balancer has been silent for too long.
+    /// A load balancer has not renewed its registration in time.
     Balancer(Arc<str>),
     /// The deadline of an app's deployment, or the promotion of its canaries.
     Rollout(PathId),
-    /// The next end of a move of an app's task.
+    /// The lease or the target of a move of one of the app's tasks expires.
     Moves(PathId),
-    /// A volume that belongs to no app is destroyed.
+    /// The keep time of an unattached volume ends.
     Kept(Arc<str>),
-    /// The master is asked about the agents whose volumes are awaited.
+    /// The next query to the master about agents whose volumes apps are waiting for.
     Hosts,
-    /// An order to delete volumes, or a reservation that was never seen, is forgotten.
+    /// The record of a deletion or of an abandoned reservation expires.
     Forget(Arc<str>),
     /// The search for volumes after a rescue ends.
     Search,
 }
 
-/// None of this is stored, apart from the names of load balancers and parts of `hosts`.
+/// The state that all apps share. Only the names of load balancers and parts of `hosts` are stored.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Shared {
     pub config: Config,
@@ -65,22 +66,23 @@ pub struct Shared {
     pub kills: Kills,
     pub balancers: Balancers,
     pub timers: Timers<Timer>,
-    /// The apps that need offers, by the time since which they do.
+    /// The apps that need offers, longest waiting first.
     pub queue: BTreeSet<(Time, PathId)>,
     pub by_agent: BTreeMap<AgentId, BTreeSet<TaskId>>,
     /// The serial and the start of each probe that has no result yet.
     pub probes: BTreeMap<(TaskId, CheckId), (u64, Time)>,
     pub probe_serial: u64,
-    /// Whether the states of tasks are recent. No serving task is chosen for a kill otherwise,
-    /// because others may have ended.
-    pub is_informed: bool,
+    /// Whether reconciliation has finished or timed out, so that task states are current. Until
+    /// then no ready task is chosen for a kill, because others may have exited unnoticed.
+    #[serde(rename = "is_informed")]
+    pub is_reconciled: bool,
     pub is_sweeping: bool,
     pub has_kept_volumes: bool,
     pub launched: u64,
     pub secrets: SecretVersions,
     /// The apps that are restarted for a changed secret as soon as no deployment locks them.
     pub with_old_secrets: BTreeSet<PathId>,
-    /// What is left of the last [`crate::Request::Prescribe`].
+    /// The placements of the last [`crate::Request::Prescribe`] that are not used yet.
     pub prescribed: BTreeMap<PathId, BTreeMap<AgentId, usize>>,
     #[serde(default)]
     pub hosts: Hosts,
@@ -102,7 +104,7 @@ impl Shared {
             by_agent: BTreeMap::new(),
             probes: BTreeMap::new(),
             probe_serial: 0,
-            is_informed: false,
+            is_reconciled: false,
             is_sweeping: false,
             has_kept_volumes: false,
             launched: 0,
@@ -121,13 +123,13 @@ impl Shared {
     }
 }
 
-/// One step, as an app's service sees it.
+/// What a [`super::Service`] can access during one step.
 pub struct Context<'a> {
     pub now: Now,
     pub shared: &'a mut Shared,
     pub archive: &'a mut Archive,
     pub step: &'a mut Writes,
-    /// How many more tasks this step may launch or kill. This limits its size.
+    /// How many more tasks this step may launch or kill. This limits the size of the step.
     pub budget: &'a mut usize,
 }
 

@@ -11,14 +11,15 @@ use serde::{Deserialize, Serialize};
 use tepui_core::time::{Now, Wall};
 use tepui_workload::Agent;
 
-/// Why a new task could get an empty or an older copy of the app's data.
+/// Why an app must not launch tasks: a new task could get an empty or older copy of its data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DataHold {
-    /// The app was removed, and its volumes were taken from it.
+    /// The app was removed, and its volumes were detached.
     Removed,
     /// The masters were rescued at this time, and the agents are being searched for volumes.
     Searching(Wall),
-    /// The app has volumes that may be newer than its own. This is the last one that was found.
+    /// There are unattached volumes that may be newer than the app's own. The fields describe the
+    /// one found last.
     Disputed {
         key: Arc<str>,
         host: String,
@@ -27,7 +28,8 @@ pub enum DataHold {
 }
 
 impl DataHold {
-    /// The time since which it holds, and sentences for users. `None` if nothing is wrong.
+    /// Returns when the hold started, and an explanation for users. `None` if the app was simply
+    /// removed.
     pub fn explain(&self, app: &PathId) -> Option<(Wall, String)> {
         match self {
             DataHold::Removed => None,
@@ -54,6 +56,7 @@ impl DataHold {
 }
 
 impl Service {
+    /// Sets or clears the hold. Offers are requested again when a hold starts or ends.
     pub fn set_data_hold(&mut self, hold: Option<DataHold>) {
         if self.data_hold.is_some() != hold.is_some() {
             self.is_woken = true;
@@ -61,22 +64,23 @@ impl Service {
         self.data_hold = hold;
     }
 
-    /// The agents of the idle volumes on which the app could launch now.
+    /// Returns the agents whose idle volumes the app is waiting to be offered.
     pub fn awaited_agents(&self, now: Now) -> Vec<Arc<Agent>> {
         if self.missing == 0 || !self.delay_left(now).is_zero() {
             return Vec::new();
         }
         let idle = self.next_idle().into_iter();
-        let unoffered = idle.filter(|(key, _)| !self.is_cramped(key));
+        let unoffered = idle.filter(|(key, _)| !self.lacks_capacity(key));
         unoffered.map(|(_, agent)| agent).collect()
     }
 
-    /// Whether tasks are missing that belong on idle volumes.
+    /// Whether the app has missing tasks that must be launched on existing, idle volumes.
     pub fn awaits_volumes(&self) -> bool {
         self.missing > 0 && self.reservations.idle().len() > 0
     }
 
-    /// `None` unless a task cannot start or be replaced because of the app's data.
+    /// Returns a warning if the app's data prevents a task from starting or being replaced: either
+    /// a [`DataHold`] applies, or the agent of a needed volume is absent.
     pub fn data_wait(&self, shared: &Shared) -> Option<DataWarning> {
         let is_blocked = self.missing > 0 || self.action() == Some(ActionKind::Restart);
         if let Some(hold) = &self.data_hold
@@ -128,15 +132,16 @@ impl Service {
             AbsenceKind::Removed => format!("left the cluster at {since}"),
         };
         format!(
-            "Its data is on {}, which {state}. Bring that host back, and the app starts by itself. \
-             {}",
+            "Its data is on {}, which {state}. Bring that host back, and the app starts \
+             automatically. {}",
             agent.hostname,
-            self.ways_without(key)
+            self.recovery_advice(key)
         )
     }
 
-    /// The commands that let the app run without one of its volumes.
-    pub(super) fn ways_without(&self, key: &str) -> String {
+    /// Returns advice on the commands that let the app run without the volume `key`.
+    pub(super) fn recovery_advice(&self, key: &str) -> String {
+        // With several volumes, the command must specify which one to replace.
         let replace = match self.reservations().nth(1) {
             Some(_) => format!(" --replace {key}"),
             None => String::new(),

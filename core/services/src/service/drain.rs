@@ -22,9 +22,9 @@ use tepui_core::model::TaskState;
 use tepui_core::scheduler::replicated::Entries;
 use tepui_core::time::Now;
 
-/// The longest wait for a confirmation. A load balancer that is silent for this long is removed, so
-/// a broken one slows deployments down but cannot stop them.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// The longest wait for a confirmation. A load balancer that is unresponsive for this long is
+/// unregistered, so a broken one slows deployments down but cannot block them.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(30);
 const BALANCERS_MAX: usize = 1_000;
 const NAME_BYTES_MAX: usize = 300;
 
@@ -37,7 +37,8 @@ pub struct Balancers {
 }
 
 impl Balancers {
-    /// Each name, with the number of tasks that wait for its confirmation.
+    /// Returns the name of each load balancer, with the number of tasks that wait for its
+    /// confirmation.
     pub fn list(&self) -> BTreeMap<Arc<str>, usize> {
         let mut counts: BTreeMap<_, _> = self.names.iter().map(|one| (one.clone(), 0)).collect();
         for name in self.unconfirmed.values().flat_map(|(_, names)| names) {
@@ -46,7 +47,7 @@ impl Balancers {
         counts
     }
 
-    /// A load balancer for which the kill of this task waits.
+    /// Returns a load balancer that has not yet confirmed the removal of this task.
     pub fn awaited_by(&self, task_id: &TaskId) -> Option<&Arc<str>> {
         self.unconfirmed.get(task_id)?.1.first()
     }
@@ -61,21 +62,23 @@ impl Balancers {
 }
 
 impl Shared {
-    /// Call this before the tasks are restored.
+    /// Registers the stored load balancers. Call this before the tasks are restored, so that their
+    /// kills wait for confirmations.
     pub fn restore_balancers(&mut self, now: Now, entries: &Entries) {
         for (name, _) in keys::with_prefix(entries, BALANCER) {
             self.renew(name, now);
         }
     }
 
-    /// Returns whether the name is new.
+    /// Registers a load balancer, or renews its registration. Returns whether it is new.
     fn renew(&mut self, name: &str, now: Now) -> bool {
         let timer = Timer::Balancer(name.into());
-        self.timers.set(timer, now.mono + PATIENCE);
+        self.timers.set(timer, now.mono + CONFIRMATION_TIMEOUT);
         self.balancers.names.insert(name.into())
     }
 
-    /// Sets the time of the task's kill, unless it is set already.
+    /// Schedules the kill of a task, unless it is already scheduled. For a running task with ports,
+    /// the kill is delayed so that load balancers can drain it.
     pub(super) fn schedule_kill(&mut self, task: &Task, now: Now) {
         if self.kills.contains(&task.id) {
             return;
@@ -83,15 +86,16 @@ impl Shared {
         let mut at = now.mono;
         if task.reported == TaskState::Running && !task.definition.app.ports.is_empty() {
             at = at + self.config.drain;
-            // The tasks of a removed app are not listed, so they cannot be confirmed.
+            // Load balancers do not see the tasks of a removed app, so they cannot confirm them.
             if !self.balancers.names.is_empty() && task.kill != Some(KillCause::Removed) {
-                at = at + PATIENCE;
+                at = at + CONFIRMATION_TIMEOUT;
                 let names = self.balancers.names.iter().cloned().collect();
                 let entry = (task.agent.id.clone(), names);
                 self.balancers.unconfirmed.insert(task.id.clone(), entry);
             }
         }
-        (self.kills).add(task.id.clone(), Some(task.agent.id.clone()), at);
+        self.kills
+            .add(task.id.clone(), Some(task.agent.id.clone()), at);
     }
 
     /// See [`crate::Request::Balancer`].
@@ -120,7 +124,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Removes a load balancer that has fallen silent.
+    /// Unregisters an unresponsive load balancer, and stops waiting for its confirmations.
     pub fn expire_balancer(&mut self, name: &str, now: Now, step: &mut Writes) {
         self.balancers.names.remove(name);
         step.delete(key(BALANCER, name));
@@ -130,13 +134,15 @@ impl Shared {
         }
     }
 
+    /// Records that a load balancer has removed a task. After the last confirmation, the kill is
+    /// sent once the drain time has passed.
     fn confirm(&mut self, name: &str, task_id: &TaskId, now: Now) {
         let unconfirmed = &mut self.balancers.unconfirmed;
         let Some((_, names)) = unconfirmed.get_mut(task_id) else {
             return;
         };
         names.retain(|other| **other != *name);
-        // No kill is scheduled while the task is unreachable.
+        // The kill is only rescheduled if it is pending. It is not while the task is unreachable.
         if names.is_empty()
             && let Some((agent_id, _)) = unconfirmed.remove(task_id)
             && self.kills.remove(task_id)

@@ -1,9 +1,9 @@
-//! Apps with one task on every agent that satisfies their constraints.
+//! Every-agent apps, which run one task on every agent that satisfies their constraints.
 //!
-//! The number of agents is only learnt from offers, so such an app takes every offer that fits. An
-//! upgrade replaces each task in place, because it may have a fixed port. An agent is *vacant* from
-//! the end of its task until the launch of the next one. Vacant agents count as instances that do
-//! not serve, so a new version that cannot start stops the upgrade.
+//! Agents are only discovered through offers, so such an app takes every offer that fits. A rolling
+//! update replaces each task in place, because it may have a fixed port. An agent is *vacant* from
+//! the exit of its task until the launch of the next one. Vacant agents count as instances that are
+//! not ready, so a new version that cannot start stops the rolling update.
 
 use super::tasks::{Class, Condition};
 use super::{Context, Service, Timer};
@@ -21,15 +21,19 @@ use tepui_core::wire;
 const DISCOVERY: Duration = Duration::from_secs(1);
 
 impl Service {
-    pub(super) fn steer_every_agent(&mut self, app: &App, cx: &mut Context<'_>) -> bool {
-        let is_old = self.old();
+    /// [`Self::converge`] for an every-agent app. Returns whether the deployment's action is
+    /// finished.
+    pub(super) fn converge_every_agent(&mut self, app: &App, cx: &mut Context<'_>) -> bool {
+        let is_old = self.old_task_filter();
         let order = app.kill_selection;
-        if cx.shared.is_informed {
-            let is_double = |class: Class| class.must_move && class.is_instance();
-            self.kill_some(usize::MAX, is_double, (order, KillCause::Scaled), cx);
+        if cx.shared.is_reconciled {
+            // A task that breaks the constraints has no other agent to move to.
+            let is_misplaced = |class: Class| class.must_move && class.is_instance();
+            self.kill_some(usize::MAX, is_misplaced, order, KillCause::Scaled, cx);
             let tasks = self.tasks.count(|c| c.condition != Condition::Inactive);
             let agents = tasks + self.vacancies.len();
             let min_healthy = app.upgrade.min_healthy(agents);
+            // Tasks are replaced in place, so at least one agent must be allowed to be down.
             self.kill_old(min_healthy.min(agents.saturating_sub(1)), order, cx);
         }
         self.missing = self.vacancies.len();
@@ -40,19 +44,28 @@ impl Service {
         if cx.shared.timers.at(&timer).is_none() {
             cx.set_timer(timer, DISCOVERY);
         }
-        let is_open = |c: Class| is_old(c) || c.condition != Condition::Serving;
-        let open = (self.tasks).count(|c| c.condition != Condition::Inactive && is_open(c));
-        let has_looked = cx.shared.is_informed && cx.now.mono >= since + DISCOVERY;
-        has_looked && open + self.vacancies.len() == 0 && self.delay_left(cx.now).is_zero()
+        let unfinished = self.tasks.count(|class| {
+            class.condition != Condition::Inactive
+                && (is_old(class) || class.condition != Condition::Ready)
+        });
+        let has_seen_all_agents = cx.shared.is_reconciled && cx.now.mono >= since + DISCOVERY;
+        has_seen_all_agents
+            && unfinished == 0
+            && self.vacancies.is_empty()
+            && self.delay_left(cx.now).is_zero()
     }
 
     pub(super) fn vacancy_key(&self, agent_id: &AgentId) -> String {
         format!("{VACANCY}{}@{agent_id}", self.id)
     }
 
-    /// Call this after a task was removed.
-    pub(super) fn note_vacancy(&mut self, task: &Task, cx: &mut Context<'_>) {
-        let is_everywhere = self.active.as_ref().is_some_and(|one| one.app.every_agent);
+    /// Marks the agent of a removed task as vacant, if this is an every-agent app in a rolling
+    /// update.
+    pub(super) fn record_vacancy(&mut self, task: &Task, cx: &mut Context<'_>) {
+        let is_everywhere = self
+            .active
+            .as_ref()
+            .is_some_and(|definition| definition.app.every_agent);
         let is_upgraded = is_everywhere && self.action() == Some(ActionKind::Restart);
         let agent = &task.agent;
         if !is_upgraded || task.unreachable_since.is_some() {
@@ -70,7 +83,7 @@ impl Service {
         self.vacancies.contains_key(agent_id)
     }
 
-    /// An agent that still sends offers is not given up.
+    /// Extends the timeout of a vacant agent, because it is still sending offers.
     pub(super) fn renew_vacancy(&mut self, agent_id: &AgentId, cx: &Context<'_>) {
         if let Some(end) = self.vacancies.get_mut(agent_id) {
             *end = cx.now.mono + cx.shared.config.launch_timeout;
@@ -83,8 +96,8 @@ impl Service {
         }
     }
 
-    /// Gives up the vacant agents that have sent no offer for a long time, or that the constraints
-    /// rule out now.
+    /// Stops waiting for vacant agents that have timed out, or that no longer satisfy the
+    /// constraints.
     pub fn expire_vacancies(&mut self, cx: &mut Context<'_>) {
         let is_ruled_out = |agent_id: &AgentId| {
             let both = self.tasks.census().zip(cx.shared.pool.agent(agent_id));

@@ -1,8 +1,8 @@
-//! Steers an upgrade that is not approved: it is paused, waits for the promotion of its canaries,
-//! or has lost its deployment in one of these states.
+//! Converges an app whose rolling update is *held*: it is paused, waits for the promotion of its
+//! canaries, or lost its deployment in one of these states.
 //!
 //! The new version gets no more tasks than its canaries. Other missing tasks start in the last
-//! version that served.
+//! version that is known to work.
 
 use super::tasks::{Class, Condition};
 use super::{Context, Service};
@@ -11,6 +11,7 @@ use crate::definition::{App, Definition};
 use alloc::sync::Arc;
 use tepui_core::time::Now;
 
+/// Whether the tasks of this class are up-to-date instances that need not move.
 pub(super) fn is_new(class: Class) -> bool {
     class.is_instance() && !class.is_outdated && !class.must_move
 }
@@ -24,7 +25,8 @@ fn is_abandoned(class: Class) -> bool {
 }
 
 impl Service {
-    /// Whether outdated tasks stay for now, and are launched again if they end.
+    /// Whether a rolling update is waiting for approval. While it is, outdated tasks keep running,
+    /// and are relaunched if they exit.
     pub fn is_held(&self) -> bool {
         match self.action() {
             Some(ActionKind::Restart) => self.is_paused() || self.canaries() > 0,
@@ -33,8 +35,9 @@ impl Service {
         }
     }
 
-    /// The previous version, while missing tasks are launched from it.
-    pub fn refill(&self) -> Option<&Arc<Definition>> {
+    /// Returns the previous version if missing tasks are currently launched from it, because a
+    /// rolling update is held.
+    pub fn refill_version(&self) -> Option<&Arc<Definition>> {
         if self.is_refilling && self.is_held() {
             self.fallback()
         } else {
@@ -42,118 +45,139 @@ impl Service {
         }
     }
 
-    pub(super) fn steer_held(&mut self, app: &App, min_healthy: usize, cx: &mut Context<'_>) {
-        if cx.shared.is_informed {
+    /// [`Self::converge`] for an app whose rolling update is held.
+    pub(super) fn converge_held(&mut self, app: &App, min_healthy: usize, cx: &mut Context<'_>) {
+        if cx.shared.is_reconciled {
             self.kill_replaced_while_held(app, min_healthy, cx);
             self.kill_surplus_while_held(app, min_healthy, cx);
         }
         self.count_missing_while_held(app, min_healthy, cx.now);
     }
 
-    /// How many tasks the new version should have.
-    fn new_goal(&self) -> usize {
+    /// How many tasks the new version should have while its rolling update is held: its canaries,
+    /// or as many as it already has.
+    fn new_version_target(&self) -> usize {
         let canaries = if self.is_paused() { 0 } else { self.canaries() };
-        // The new version may have changed the data, so its volumes do not return to the old one.
-        let present = self.tasks.count(is_new) + self.upgraded_idle();
-        canaries.max(present).min(self.wanted())
+        // Idle volumes that the new version has used count too. It may have changed their data, so
+        // they do not go back to the old version.
+        let current = self.tasks.count(is_new) + self.upgraded_idle();
+        canaries.max(current).min(self.wanted())
     }
 
-    /// Whether abandoned tasks are replaced by the approved version. That version may be unable to
-    /// read their volumes.
-    fn ends_abandoned(&self, app: &App) -> bool {
+    /// Whether abandoned tasks are replaced by the approved version. They are not during a pause,
+    /// or if they have volumes, which that version may be unable to read.
+    fn replaces_abandoned(&self, app: &App) -> bool {
         !self.is_paused() && !app.is_resident()
     }
 
-    /// Tells for a class whether its tasks are outdated, and stay until the approval.
-    fn staying(&self, app: &App) -> impl Fn(Class) -> bool + Copy + use<> {
-        let ends_abandoned = self.ends_abandoned(app);
-        move |class| is_outdated(class) && !(class.is_abandoned && ends_abandoned)
+    /// Returns a filter for the outdated tasks that keep running until the rolling update is
+    /// approved.
+    fn staying_task_filter(&self, app: &App) -> impl Fn(Class) -> bool + Copy + use<> {
+        let replaces_abandoned = self.replaces_abandoned(app);
+        move |class| is_outdated(class) && !(class.is_abandoned && replaces_abandoned)
     }
 
+    /// Kills the tasks that are replaced even during a hold: those that must move, abandoned ones,
+    /// and old ones whose slots the canaries need.
     fn kill_replaced_while_held(&mut self, app: &App, min_healthy: usize, cx: &mut Context<'_>) {
         let order = app.kill_selection;
         let capacity = app.upgrade.capacity(self.wanted());
-        let floor = self.floor_of_moves(min_healthy, capacity);
-        self.kill_replaced(|c| c.must_move, usize::MAX, (floor, order), cx);
-        if self.ends_abandoned(app) {
-            self.kill_replaced(is_abandoned, usize::MAX, (min_healthy, order), cx);
+        let floor = self.min_ready_during_moves(min_healthy, capacity);
+        self.kill_replaced(|c| c.must_move, usize::MAX, floor, order, cx);
+        if self.replaces_abandoned(app) {
+            self.kill_replaced(is_abandoned, usize::MAX, min_healthy, order, cx);
         }
         if self.is_paused() || self.action.is_none() {
             return;
         }
-        // The canaries need room.
-        let is_staying = self.staying(app);
-        let room = capacity - self.new_goal();
-        let excess = self.tasks.count(is_staying).saturating_sub(room);
-        self.kill_replaced(is_staying, excess, (min_healthy, order), cx);
+        // Kill old tasks if the canaries would otherwise exceed the upgrade strategy's capacity.
+        let is_staying = self.staying_task_filter(app);
+        let slots = capacity - self.new_version_target();
+        let excess = self.tasks.count(is_staying).saturating_sub(slots);
+        self.kill_replaced(is_staying, excess, min_healthy, order, cx);
     }
 
-    /// Follows a lower number of instances, without raising the share of the new version.
+    /// Scales down during a held rolling update, without raising the share of the new version.
     fn kill_surplus_while_held(&mut self, app: &App, min_healthy: usize, cx: &mut Context<'_>) {
         let wanted = self.wanted();
-        let is_staying = self.staying(app);
-        let how = (app.kill_selection, KillCause::Scaled);
+        let is_staying = self.staying_task_filter(app);
+        let order = app.kill_selection;
         let old_surplus = self.tasks.count(is_staying).saturating_sub(wanted);
-        self.kill_some(old_surplus, is_staying, how, cx);
+        self.kill_some(old_surplus, is_staying, order, KillCause::Scaled, cx);
         let new_surplus = self.tasks.count(is_new).saturating_sub(wanted);
-        self.kill_some(new_surplus, is_new, how, cx);
-        let most = if self.action.is_none() {
+        self.kill_some(new_surplus, is_new, order, KillCause::Scaled, cx);
+        let limit = if self.action.is_none() {
             wanted
         } else if self.is_paused() {
             app.upgrade.capacity(wanted).max(min_healthy + 1)
         } else {
-            // Canaries stay, and old tasks make room for them.
+            // The canaries stay. `kill_replaced_while_held` removes old tasks for them.
             return;
         };
+        // If both versions together exceed the limit, remove new tasks: first those that are not
+        // ready, then ready ones as long as `wanted` tasks stay ready.
         let is_counted = |c: Class| is_new(c) || is_staying(c);
-        let is_serving = |c: Class| c.condition == Condition::Serving;
-        let mut surplus = self.tasks.count(is_counted).saturating_sub(most);
-        surplus -= self.kill_some(surplus, |c| is_new(c) && !is_serving(c), how, cx);
-        let serving = self.tasks.count(|c| is_counted(c) && is_serving(c));
-        let spare = serving.saturating_sub(wanted);
-        self.kill_some(surplus.min(spare), is_new, how, cx);
+        let is_ready = |c: Class| c.condition == Condition::Ready;
+        let mut surplus = self.tasks.count(is_counted).saturating_sub(limit);
+        surplus -= self.kill_some(
+            surplus,
+            |c| is_new(c) && !is_ready(c),
+            order,
+            KillCause::Scaled,
+            cx,
+        );
+        let ready = self.tasks.count(|c| is_counted(c) && is_ready(c));
+        let spare = ready.saturating_sub(wanted);
+        self.kill_some(surplus.min(spare), is_new, order, KillCause::Scaled, cx);
     }
 
+    /// Decides how many tasks to launch during a hold, and from which version. Replacing lost tasks
+    /// of the previous version normally comes before the canaries.
     fn count_missing_while_held(&mut self, app: &App, min_healthy: usize, now: Now) {
         let wanted = self.wanted();
         let capacity = app.upgrade.capacity(wanted);
-        let goal = self.new_goal();
+        let goal = self.new_version_target();
         let new = self.tasks.count(is_new);
+        // With a fallback version, a new task replaces an old one only once it is ready.
         let covered = match self.fallback() {
-            Some(_) => self.new_serving(),
+            Some(_) => self.new_ready_count(),
             None => new,
         };
         let old_goal = wanted.saturating_sub(covered).min(capacity - goal);
-        let lost = old_goal.saturating_sub(self.tasks.count(self.staying(app)));
+        let lost = old_goal.saturating_sub(self.tasks.count(self.staying_task_filter(app)));
         let taken = self.tasks.count(|c| c.condition != Condition::Inactive);
-        let room = self.task_limit(min_healthy, capacity).saturating_sub(taken);
+        let slots = self.task_limit(min_healthy, capacity).saturating_sub(taken);
         let missing_canaries = goal.saturating_sub(new);
-        // A lost task waits for a volume whose task is still ending, and leaves the others.
-        let mut room_for_lost = room.saturating_sub(self.upgraded_idle());
+        // Idle volumes that the new version has used are not available to the old version.
+        let mut slots_for_lost = slots.saturating_sub(self.upgraded_idle());
         self.is_refilling = lost > 0;
-        // Abandoned tasks stay until others serve. If the previous version never does, the two
-        // together would leave no room for the canaries.
-        if self.ends_abandoned(app) && self.tasks.count(is_abandoned) > 0 {
-            room_for_lost = room_for_lost.saturating_sub(missing_canaries);
-            self.is_refilling &= room_for_lost > 0;
+        // Abandoned tasks stay until their replacements are ready. If those never are, both
+        // together would use up the slots that the canaries need.
+        if self.replaces_abandoned(app) && self.tasks.count(is_abandoned) > 0 {
+            slots_for_lost = slots_for_lost.saturating_sub(missing_canaries);
+            if slots_for_lost == 0 {
+                self.is_refilling = false;
+            }
         }
-        // A previous version that crashes at once would otherwise take every launch.
-        if missing_canaries.min(room) > 0 && !self.is_paused() && self.is_previous_delayed(now) {
+        // Launch the canaries while the previous version is in backoff. If it crashes immediately,
+        // it would otherwise take every launch.
+        if missing_canaries.min(slots) > 0 && !self.is_paused() && self.is_previous_delayed(now) {
             self.is_refilling = false;
         }
         self.missing = if self.is_refilling {
-            lost.min(room_for_lost)
+            lost.min(slots_for_lost)
         } else {
-            missing_canaries.min(room)
+            missing_canaries.min(slots)
         };
     }
 
-    /// As in an upgrade that is not held, equal limits allow one more task. Old tasks are not
-    /// waited for, because they may never serve.
+    /// Returns how many tasks may exist. If both limits are equal and no task is about to stop or
+    /// become ready, one more is allowed, as in a normal rolling update. Starting old tasks are
+    /// ignored, because they may never become ready.
     fn task_limit(&self, min_healthy: usize, capacity: usize) -> usize {
         let is_pending = |c: Class| match c.condition {
             Condition::Ending => true,
-            condition => is_new(c) && condition != Condition::Serving,
+            condition => is_new(c) && condition != Condition::Ready,
         };
         let is_stuck = min_healthy == capacity && self.tasks.count(is_pending) == 0;
         if is_stuck { capacity + 1 } else { capacity }

@@ -1,8 +1,8 @@
-//! Which agents with volumes are away, and which agents are clones of others.
+//! Tracks which agents with volumes are absent, and which agents are clones of others.
 //!
-//! An agent that offers a volume of another agent is either the same host under a new id, or a
-//! clone with older data. Only the state of the first agent tells them apart. The master reports
-//! that state in its answer about a task that does not exist, which is called a probe here.
+//! An agent that offers another agent's volume is either the same host under a new id, or a clone
+//! with older data. Only the state of the first agent distinguishes the two. To learn that state,
+//! the scheduler reconciles a task that does not exist on that agent. This is called a probe here.
 
 use crate::api::Absence;
 use crate::keys::{self, ABSENT, COPIES, key};
@@ -20,7 +20,7 @@ use tepui_core::time::{Now, Time, Wall};
 use tepui_core::wire::{self, DecodeError};
 use tepui_workload::Agent;
 
-/// The ids of real tasks have a dot, and these have none.
+/// The prefix of a probe's task id. Unlike the ids of real tasks, these contain no dot.
 const PROBE_PREFIX: &str = "agent-probe-";
 /// A dead agent stays registered for 90 s with Mesos' default timeouts.
 const DEAD_AGENT_REGISTERED_MAX: Duration = Duration::from_secs(120);
@@ -28,7 +28,7 @@ const DEAD_AGENT_REGISTERED_MAX: Duration = Duration::from_secs(120);
 const STATUS_DELAY_MAX: Duration = Duration::from_secs(2);
 /// The pool refuses offers for at most 120 s, so a connected agent offers again within this time.
 const DUPLICATE_SEEN_WITHIN: Duration = Duration::from_secs(150);
-/// How many clones are stored for one volume.
+/// The maximum number of clones that are stored for one volume.
 const COPIES_MAX: usize = 16;
 
 /// An agent that offers a volume which belongs to another agent.
@@ -37,7 +37,7 @@ pub struct Duplicate {
     pub agent: Arc<Agent>,
     pub home: AgentId,
     pub since: Wall,
-    /// Whether its address differs from that of `home`.
+    /// Whether `agent` has a different address than `home`.
     has_moved: bool,
     first_seen: Time,
     last_seen: Time,
@@ -46,11 +46,13 @@ pub struct Duplicate {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Hosts {
     absent: BTreeMap<AgentId, Absence>,
-    /// For each volume, the agents that had it while its own agent was alive.
+    /// For each volume, its known clones: agents that offered it while its recorded agent was
+    /// alive.
     copies: BTreeMap<Arc<str>, Vec<Arc<Agent>>>,
     duplicates: BTreeMap<(Arc<str>, AgentId), Duplicate>,
     /// The agents that were registered at their last probe, and have sent no offer since.
-    silent: BTreeSet<AgentId>,
+    #[serde(rename = "silent")]
+    withholding: BTreeSet<AgentId>,
     /// The probes without a final answer.
     probes: BTreeMap<AgentId, TaskId>,
     probe_serial: u64,
@@ -87,8 +89,8 @@ impl Hosts {
     }
 
     /// Whether the agent is registered, and has not offered a volume that an app waits for.
-    pub fn is_silent(&self, agent_id: &AgentId) -> bool {
-        self.silent.contains(agent_id)
+    pub fn withholds_volume(&self, agent_id: &AgentId) -> bool {
+        self.withholding.contains(agent_id)
     }
 
     /// See [`crate::Services::entries`].
@@ -101,10 +103,13 @@ impl Hosts {
         }
     }
 
-    /// Returns whether this is news.
+    /// Records that an agent is absent. Returns false if it was already absent for the same reason.
     pub fn set_absent(&mut self, agent_id: &AgentId, absence: Absence, step: &mut Writes) -> bool {
-        self.silent.remove(agent_id);
-        if (self.absence(agent_id)).is_some_and(|known| known.kind == absence.kind) {
+        self.withholding.remove(agent_id);
+        if self
+            .absence(agent_id)
+            .is_some_and(|known| known.kind == absence.kind)
+        {
             return false;
         }
         step.put(key(ABSENT, agent_id), wire::encode(&absence));
@@ -119,11 +124,11 @@ impl Hosts {
     }
 
     pub fn on_volume_offered(&mut self, agent_id: &AgentId) {
-        self.silent.remove(agent_id);
+        self.withholding.remove(agent_id);
     }
 
-    /// Call this when `agent` offers a volume of the agent `home`, and does not take it over.
-    pub fn note_duplicate(
+    /// Records that `agent` offers a volume that stays assigned to the agent `home`.
+    pub fn record_duplicate(
         &mut self,
         volume: &Arc<str>,
         home: &AgentId,
@@ -146,7 +151,8 @@ impl Hosts {
     }
 
     pub fn forget_duplicate(&mut self, volume: &Arc<str>, agent_id: &AgentId) {
-        (self.duplicates).remove(&(Arc::clone(volume), agent_id.clone()));
+        self.duplicates
+            .remove(&(Arc::clone(volume), agent_id.clone()));
     }
 
     pub fn is_copy(&self, volume: &str, agent: &Agent) -> bool {
@@ -154,22 +160,28 @@ impl Hosts {
         copies.any(|copy| is_same_host(copy, agent))
     }
 
-    /// The agent itself has sent a status, so it is alive beside the duplicates of its volumes.
+    /// Handles a status from the agent itself. It proves that the agent is alive, so other agents
+    /// that offer its volumes are marked as clones.
     pub fn on_sign_of_life(&mut self, agent_id: &AgentId, now: Time, step: &mut Writes) {
-        let is_copy = |one: &Duplicate| one.first_seen + STATUS_DELAY_MAX <= now;
+        let is_copy = |duplicate: &Duplicate| duplicate.first_seen + STATUS_DELAY_MAX <= now;
         self.mark_copies(agent_id, is_copy, step);
     }
 
-    /// A probe has shown that the agent is registered.
+    /// Handles a probe that shows the agent as registered. Agents at other addresses that have
+    /// offered its volumes for a long time are marked as clones.
     pub fn on_registered(&mut self, agent_id: &AgentId, now: Time, step: &mut Writes) {
         self.set_present(agent_id, step);
-        self.silent.insert(agent_id.clone());
-        // The former id of a host can stay registered for any time, if the timeouts are long.
-        let is_copy =
-            |one: &Duplicate| one.has_moved && one.first_seen + DEAD_AGENT_REGISTERED_MAX <= now;
+        self.withholding.insert(agent_id.clone());
+        // An agent at the same address may be the same host: with long timeouts, its previous id
+        // can stay registered for any length of time.
+        let is_copy = |duplicate: &Duplicate| {
+            duplicate.has_moved && duplicate.first_seen + DEAD_AGENT_REGISTERED_MAX <= now
+        };
         self.mark_copies(agent_id, is_copy, step);
     }
 
+    /// Marks as clones the agents that offer volumes of `home` and for which `is_copy` returns
+    /// true.
     fn mark_copies(
         &mut self,
         home: &AgentId,
@@ -188,7 +200,8 @@ impl Hosts {
         }
     }
 
-    /// Stores that this agent does not take the volume over, until a user sets the volume aside.
+    /// Stores that `agent` is a clone, which must not take over the volume until a user sets the
+    /// volume aside.
     pub fn mark_copy(&mut self, volume: &Arc<str>, agent: &Arc<Agent>, step: &mut Writes) {
         if self.is_copy(volume, agent) {
             return;
@@ -201,7 +214,7 @@ impl Hosts {
         step.put(key(COPIES, volume), wire::encode(copies));
     }
 
-    /// A copy may take the place of the volume from now on.
+    /// Forgets the clones of a volume, so that one of them may take it over.
     pub fn forget_copies(&mut self, volume: &str, step: &mut Writes) {
         if self.copies.remove(volume).is_some() {
             step.delete(key(COPIES, volume));
@@ -210,11 +223,14 @@ impl Hosts {
 
     /// The keys of volumes that a second agent offers, each with that agent.
     pub fn duplicates(&self) -> impl ExactSizeIterator<Item = (&Arc<str>, &Duplicate)> {
-        (self.duplicates.iter()).map(|((volume, _), duplicate)| (volume, duplicate))
+        self.duplicates
+            .iter()
+            .map(|((volume, _), duplicate)| (volume, duplicate))
     }
 
     pub fn expire_duplicates(&mut self, now: Time) {
-        (self.duplicates).retain(|_, one| now < one.last_seen + DUPLICATE_SEEN_WITHIN);
+        self.duplicates
+            .retain(|_, one| now < one.last_seen + DUPLICATE_SEEN_WITHIN);
     }
 
     pub fn is_probe(task_id: &TaskId) -> bool {
@@ -222,18 +238,21 @@ impl Hosts {
         text.starts_with(PROBE_PREFIX) && !text.contains('.')
     }
 
-    /// The task id with which to ask about an agent.
+    /// Returns the task id to reconcile in order to learn an agent's state. The id is reused until
+    /// it gets a final answer.
     pub fn probe(&mut self, agent_id: &AgentId, term: u64) -> TaskId {
         let serial = &mut self.probe_serial;
         let probe = self.probes.entry(agent_id.clone()).or_insert_with(|| {
             *serial += 1;
-            TaskId::new(&format!("{PROBE_PREFIX}{term}-{serial}")).expect("it is short and plain")
+            TaskId::new(&format!("{PROBE_PREFIX}{term}-{serial}"))
+                .expect("a prefix and two numbers form a valid task id")
         });
         probe.clone()
     }
 
-    /// Returns whether this is the agent's current probe. The master repeats a final answer even
-    /// after the agent's state has changed, so the next probe then needs another id.
+    /// Handles the answer to a probe, and returns whether it is the agent's current probe. The
+    /// master repeats a final answer even after the agent's state has changed, so the next probe
+    /// then needs a new id.
     pub fn on_answer(&mut self, agent_id: &AgentId, probe: &TaskId, is_final: bool) -> bool {
         let is_current = self.probes.get(agent_id) == Some(probe);
         if is_current && is_final {
@@ -245,14 +264,14 @@ impl Hosts {
     pub fn is_empty(&self) -> bool {
         self.absent.is_empty()
             && self.copies.is_empty()
-            && self.silent.is_empty()
+            && self.withholding.is_empty()
             && self.probes.is_empty()
     }
 
-    /// Forgets what is not about these volumes and their agents.
+    /// Drops all records except those about `volumes` and their agents.
     pub fn retain(&mut self, volumes: &BTreeMap<Arc<str>, AgentId>, step: &mut Writes) {
         let agents: BTreeSet<&AgentId> = volumes.values().collect();
-        self.silent.retain(|id| agents.contains(id));
+        self.withholding.retain(|id| agents.contains(id));
         self.probes.retain(|id, _| agents.contains(id));
         let unused = self.absent.keys().filter(|id| !agents.contains(id));
         for agent_id in unused.cloned().collect::<Vec<_>>() {

@@ -24,26 +24,27 @@ pub(super) struct Queued {
     pub waiting: Waiting,
     /// The number of missing tasks for which offers were last requested.
     requested: usize,
-    /// The configuration with these needs.
+    /// The configuration from which `needs` was computed.
     config: Version,
-    /// Since when no offer has suited.
+    /// Since when no offer has fit the app.
     pub short_since: Option<Time>,
 }
 
 impl Service {
-    /// Whether a new task would have its secrets and the right data.
+    /// Whether a new task may start: all its secrets exist, and no [`super::DataHold`] applies.
     pub(super) fn can_start(&self, shared: &Shared) -> bool {
         self.has_its_secrets(&shared.secrets) && self.data_hold.is_none()
     }
 
-    /// Call this after `missing` was computed.
+    /// Adds the app to the queue for offers or removes it, and revives offers if necessary. Call
+    /// this after `missing` was computed.
     pub(super) fn update_queue(&mut self, active: &Definition, cx: &mut Context<'_>) {
         let is_woken = core::mem::take(&mut self.is_woken);
         let is_everywhere = active.app.every_agent && active.app.instances > 0;
         // The volume of an unreachable task may be offered under another agent id.
         let seeks_volume = active.app.is_resident() && self.tasks.unreachable() > 0;
-        let seeks_room = !self.too_small().is_empty();
-        if self.missing == 0 && !is_everywhere && !seeks_volume && !seeks_room {
+        let seeks_capacity = !self.undersized_reservations().is_empty();
+        if self.missing == 0 && !is_everywhere && !seeks_volume && !seeks_capacity {
             self.dequeue(cx.shared);
             return;
         }
@@ -51,6 +52,7 @@ impl Service {
         if self.queued.as_ref().is_some_and(|one| one.config != config) {
             self.dequeue(cx.shared);
         }
+        // Build the constraint counts now, because read-only queries cannot.
         self.census();
         let is_delayed = !self.delay_left(cx.now).is_zero();
         let can_start = self.can_start(cx.shared);
@@ -66,11 +68,16 @@ impl Service {
             })
         });
         let place = (queued.since, self.id.clone());
-        let has_grown = core::mem::replace(&mut queued.requested, self.missing) < self.missing;
-        // During a backoff the offers are left to others, unless vacant agents need them.
+        let has_grown = self.missing > queued.requested;
+        queued.requested = self.missing;
+        // During a backoff, leave the offers to other apps, unless they are needed to keep
+        // vacancies from expiring.
         if !can_start || (is_delayed && self.vacancies.is_empty()) {
             cx.shared.queue.remove(&place);
-        } else if cx.shared.queue.insert(place) || is_new || is_woken || has_grown {
+            return;
+        }
+        let is_added = cx.shared.queue.insert(place);
+        if is_added || is_new || is_woken || has_grown {
             cx.shared.pool.wake();
         }
     }
@@ -81,21 +88,20 @@ impl Service {
         }
     }
 
-    /// Launches as many missing tasks as fit on `offers`, which are in the pool. Returns whether
-    /// the app must be steered.
+    /// Launches as many missing tasks as fit on `offers`, which must be in the pool. Returns
+    /// whether it launched a task or enlarged a reservation, in which case the app must converge
+    /// again.
     pub fn place(&mut self, offers: &[Arc<Offer>], cx: &mut Context<'_>) -> bool {
         if !self.vacancies.is_empty() {
             for offer in offers {
                 self.renew_vacancy(&offer.agent_id, cx);
             }
         }
-        // The app may not have been steered since its secret was deleted.
-        let active = self
-            .refill()
-            .or(self.active.as_ref())
-            .cloned()
-            .filter(|_| self.can_start(cx.shared));
-        let Some(active) = active.filter(|_| self.delay_left(cx.now).is_zero()) else {
+        // Check again, because the app may not have converged since one of its secrets was deleted.
+        if !self.can_start(cx.shared) || !self.delay_left(cx.now).is_zero() {
+            return false;
+        }
+        let Some(active) = self.refill_version().or(self.active.as_ref()).cloned() else {
             return false;
         };
         let Some(mut queued) = self.queued.take() else {
@@ -104,10 +110,13 @@ impl Service {
         let before = *cx.budget;
         let is_enlarged = self.enlarge(&queued.needs, cx);
         let pinned = self.relaunch(&active, &queued.needs, cx);
-        let mut count = match active.app.every_agent {
-            true => offers.len(),
-            false => self.missing - pinned,
+        let mut count = if active.app.every_agent {
+            offers.len()
+        } else {
+            self.missing - pinned
         };
+        // Replacements for moved tasks go to their target agents first. All other tasks may go to
+        // any agent that no task is leaving.
         let sources = self.sources();
         let mut awaited = 0;
         for (task_id, target) in self.targets() {
@@ -124,12 +133,13 @@ impl Service {
         let count = count.saturating_sub(awaited);
         self.launch_on(&is_other, count, &active, &mut queued, cx);
         let has_acted = *cx.budget < before || is_enlarged;
-        Service::note_shortage(&mut queued, !has_acted, cx);
+        Service::track_shortage(&mut queued, !has_acted, cx);
         self.queued = Some(queued);
         has_acted
     }
 
-    /// Launches up to `count` tasks on some agents, with new volumes. Returns how many.
+    /// Launches up to `count` tasks on the agents that `is_allowed` accepts, and reserves new
+    /// volumes if the app needs them. Returns how many it launched.
     fn launch_on(
         &mut self,
         is_allowed: &dyn Fn(&Agent) -> bool,
@@ -143,11 +153,13 @@ impl Service {
             exclude: &|agent| (!is_allowed(agent)).then_some(Reason::UnfulfilledConstraint),
             ..Demand::new(&queued.needs, count.min(before))
         };
-        let mut former = self.census_of_former(definition);
+        let mut previous = self.census_of_outdated(definition);
         let pool = &mut cx.shared.pool;
         let placements = match cx.shared.prescribed.get_mut(&self.id) {
             Some(agents) if !agents.is_empty() => Some(pool.place_on(&demand, agents)),
-            _ => (former.as_mut().or_else(|| self.census()))
+            _ => previous
+                .as_mut()
+                .or_else(|| self.census())
                 .map(|all| pool.place(cx.now, &demand, all, &mut queued.waiting)),
         };
         for placement in placements.into_iter().flatten() {
@@ -159,11 +171,13 @@ impl Service {
                 self.launch(task_id, definition, &placement, None, cx);
                 continue;
             }
-            // The key tells to which app a reservation belongs, as a task's id does.
+            // Use the task's id as the key, so that the key identifies the reservation's app.
             let key: Arc<str> = Arc::from(task_id.as_str());
             let principal = cx.shared.config.principal.as_deref();
             if let Some(reserved) =
-                (cx.shared.pool).reserve(placement, &queued.needs, &key, principal)
+                cx.shared
+                    .pool
+                    .reserve(placement, &queued.needs, &key, principal)
             {
                 self.launch(task_id, definition, &reserved, Some(key), cx);
             }
@@ -171,8 +185,9 @@ impl Service {
         before - *cx.budget
     }
 
-    /// An outdated version has constraints of its own, which count the outdated tasks.
-    fn census_of_former(&self, definition: &Definition) -> Option<Census> {
+    /// Returns the constraint counts for launching an outdated version, which has its own
+    /// constraints and counts only outdated tasks. `None` if the app's normal counts apply.
+    fn census_of_outdated(&self, definition: &Definition) -> Option<Census> {
         if !self.outdates(definition) || definition.app.is_resident() {
             return None;
         }
@@ -184,7 +199,7 @@ impl Service {
     }
 
     /// Launches tasks on the app's idle reservations. Returns how many of the missing tasks belong
-    /// there, whether they were launched or not.
+    /// on such reservations, whether or not they were launched.
     fn relaunch(&mut self, active: &Arc<Definition>, needs: &Needs, cx: &mut Context<'_>) -> usize {
         let idle = self.next_idle();
         for (key, agent) in &idle {
@@ -195,7 +210,7 @@ impl Service {
             if is_allowed
                 && self.is_offered(key, &agent.id, needs, &cx.shared.pool)
                 && matches!(
-                    self.fit((key, &agent.id), needs, cx),
+                    self.fit(key, &agent.id, needs, cx),
                     Fit::Exact | Fit::Changed
                 )
                 && let Some(placement) = cx.shared.pool.reuse(key, &agent.id, needs)
@@ -209,10 +224,11 @@ impl Service {
 
     fn new_task_id(&self, shared: &mut Shared) -> TaskId {
         let text = format!("{}.{}", self.id.flat(), UpdateId::draw(&mut shared.rng));
-        TaskId::new(&text).expect("an app's id is short, and has only letters that ids may have")
+        TaskId::new(&text).expect("an app's id and a UUID form a valid task id")
     }
 
-    /// The task is stored in the same step, so it is never launched without an owner.
+    /// Launches one task at `placement`. The task is stored in the same step, so it never runs
+    /// without a record.
     fn launch(
         &mut self,
         task_id: TaskId,
@@ -232,10 +248,11 @@ impl Service {
             staged_at: cx.now.wall,
             started_at: None,
             health: vec![Health::default(); app.health_checks.len()],
-            is_ready: (self.action.is_none() && app.autoscale.is_none())
+            // Readiness checks apply only during deployments and to autoscaled apps.
+            passed_readiness_check: (self.action.is_none() && app.autoscale.is_none())
                 || app.readiness_checks.is_empty(),
             readiness: None,
-            is_on_trial: self.needs_trial(app, &cx.shared.config),
+            awaits_min_uptime: self.needs_min_uptime(app, &cx.shared.config),
             kill: None,
             unreachable_since: None,
             is_inactive: false,
@@ -250,7 +267,7 @@ impl Service {
         record::store_task(&task, cx.step);
         cx.archive.retain(&self.id, definition.version);
         if let Some(key) = &task.reservation {
-            self.use_reservation(key, (&task, &placement.resources), cx);
+            self.use_reservation(key, &task, &placement.resources, cx);
         }
         self.remove_vacancy(&task.agent.id, cx);
         self.add_task(Arc::clone(&task), cx.now, cx.shared);
@@ -259,11 +276,14 @@ impl Service {
             for member in &mut group.members {
                 member.spec.labels.extend_from_slice(&pins);
             }
-            (cx.shared.pool).launch_group(placement, group.into_tasks(placement));
+            let (executor, tasks) = group.into_tasks(placement);
+            cx.shared.pool.launch_group(placement, executor, tasks);
         } else {
             let mut spec = spec::task(&task, &cx.shared.config);
             spec.labels.extend(pins);
-            (cx.shared.pool).launch(placement, spec.into_task(task_id, placement));
+            cx.shared
+                .pool
+                .launch(placement, spec.into_task(task_id, placement));
         }
         cx.shared.launched += 1;
         *cx.budget = cx.budget.saturating_sub(1);

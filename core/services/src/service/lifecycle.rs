@@ -1,4 +1,4 @@
-//! The life of a task: its statuses, its timeouts, its kill and its end.
+//! The lifecycle of a task: its statuses, timeouts, kill and removal.
 
 use super::backoff::elapsed;
 use super::checks::why_killed;
@@ -14,7 +14,7 @@ use tepui_core::model::{Reason, TaskState, TaskStatus};
 use tepui_core::time::Now;
 use tepui_workload::{check_result, ip_addresses};
 
-/// The most addresses that are stored for a task.
+/// The maximum number of IP addresses that are stored for a task.
 const ADDRESSES_MAX: usize = 16;
 
 /// What happens to an unreachable task next.
@@ -34,7 +34,8 @@ impl Service {
 
     pub(super) fn restore_task(&mut self, task: Arc<Task>, now: Now, shared: &mut Shared) {
         if task.kill.is_some() {
-            // The earlier leader may have failed before the load balancers received its event.
+            // Drain the task again: the previous leader may have failed before the load balancers
+            // received its event.
             shared.schedule_kill(&task, now);
         }
         self.start_checks(&task, now, shared);
@@ -51,7 +52,7 @@ impl Service {
             self.on_end(status, cx);
             return;
         }
-        // Statuses are repeated, and may be older than an answer to a reconciliation.
+        // Statuses are retried, so one may arrive after a newer state from reconciliation.
         let is_stale = status.state < before.reported && before.reported != S::Unreachable;
         let state = if is_stale {
             before.reported
@@ -71,9 +72,12 @@ impl Service {
                 if state == S::Running {
                     task.started_at.get_or_insert(now);
                 }
-                let since = task.unreachable_since.or(Some(now));
-                task.unreachable_since = since.filter(|_| state == S::Unreachable);
-                task.is_inactive &= state == S::Unreachable;
+                if state == S::Unreachable {
+                    task.unreachable_since.get_or_insert(now);
+                } else {
+                    task.unreachable_since = None;
+                    task.is_inactive = false;
+                }
             };
             if let Some(task) = self.update(&status.task_id, cx, change) {
                 self.on_change(&before, task, &status.message, cx);
@@ -85,13 +89,16 @@ impl Service {
         {
             self.update(&status.task_id, cx, |task| task.check = seen);
         }
-        if let Some(is_healthy) = status.healthy.filter(|_| !is_stale) {
+        if !is_stale && let Some(is_healthy) = status.healthy {
             self.on_agent_check(status, is_healthy, cx);
         }
     }
 
+    /// Reacts to a new state or address of a live task: updates its timers, checks and reservation,
+    /// and emits an event.
     fn on_change(&mut self, before: &Task, task: Arc<Task>, message: &str, cx: &mut Context<'_>) {
-        // The launch timeout covers both of the states before `Running`.
+        // One launch timeout covers both `Staging` and `Starting`, so it is not restarted between
+        // them.
         if !(before.reported == TaskState::Staging && task.reported == TaskState::Starting) {
             self.set_deadline(&task, cx.now, cx.shared);
         }
@@ -101,14 +108,15 @@ impl Service {
         if task.unreachable_since.is_some() {
             cx.shared.pool.forget(&task.agent.id);
         } else if task.kill.is_some() {
-            // Kills are not repeated while a task is unreachable.
+            // Kills are not retried while a task is unreachable, so schedule the kill again.
             cx.shared.schedule_kill(&task, cx.now);
         }
         if matches!(task.reported, TaskState::Starting | TaskState::Running)
             && let Some(key) = &task.reservation
         {
-            self.note_run(key, cx);
+            self.record_task_started(key, cx);
         }
+        // A task that returns after it was replaced may now break a constraint.
         if before.is_inactive && !task.is_inactive && self.is_contested(&task) {
             self.find_misplaced(cx);
         }
@@ -118,6 +126,8 @@ impl Service {
         }
     }
 
+    /// Handles a terminal status: removes the task, records a failure if there was one, and starts
+    /// the backoff if the exit was unexpected.
     fn on_end(&mut self, status: &TaskStatus, cx: &mut Context<'_>) {
         use TaskState as S;
         let Some(task) = self.remove_task(&status.task_id, status.state, cx) else {
@@ -138,46 +148,53 @@ impl Service {
         let was_killed = status.state == S::Killed;
         let by_agent_check = was_killed && task.kill.is_none() && status.healthy == Some(false);
         let is_unhealthy = by_agent_check || task.kill == Some(KillCause::Unhealthy);
-        let unhealthy = is_unhealthy.then(|| why_killed(&task));
-        if let Some(reason) = unhealthy.clone().filter(|_| by_agent_check) {
+        if by_agent_check {
+            // For the leader's own checks, this event was emitted with the kill.
+            let reason = why_killed(&task);
             let task = Arc::clone(&task);
             cx.emit(Event::UnhealthyKill { task, reason });
         }
-        // A race with a rescinded offer or a lost connection is no fault of the app.
+        // A rescinded offer, a drained agent or a lost connection is not the app's fault.
         let is_blameless = matches!(
             status.reason,
             Some(Reason::InvalidOffers | Reason::AgentDraining | Reason::MasterDisconnected)
         );
         let is_unexpected = task.kill.is_none() && !is_blameless;
         let has_failed = is_unexpected && !was_killed && status.state != S::Finished;
-        let message = match task.kill {
-            _ if is_unhealthy => unhealthy.as_deref(),
-            Some(KillCause::LaunchTimeout) => {
-                Some("The task was killed: it did not start in time.")
-            }
-            _ => has_failed.then_some(&*status.message),
+        let failure = if is_unhealthy {
+            Some(why_killed(&task))
+        } else if task.kill == Some(KillCause::LaunchTimeout) {
+            Some(String::from(
+                "The task was killed: it did not start in time.",
+            ))
+        } else if has_failed {
+            Some(status.message.clone())
+        } else {
+            None
         };
-        if let Some(message) = message {
-            self.note_failure(&task, message, cx.now);
+        if let Some(message) = &failure {
+            self.record_failure(&task, message, cx.now);
         }
-        let counts = !matches!(status.state, S::Killed | S::Unknown | S::GoneByOperator);
-        // While an upgrade is held, outdated tasks are launched again too.
+        let is_external = matches!(status.state, S::Killed | S::Unknown | S::GoneByOperator);
+        // Back off only if this version is launched again. While a rolling update is held, that
+        // includes outdated tasks.
         let is_relaunched = !task.is_outdated || self.is_held();
-        let backs_off = is_unexpected && counts && is_relaunched && !task.is_inactive;
+        let backs_off = is_unexpected && !is_external && is_relaunched && !task.is_inactive;
         if backs_off || is_unhealthy {
-            self.note_crash(&task);
+            self.record_crash(&task);
         }
         if backs_off {
             self.back_off(&task, cx);
         }
-        if backs_off || message.is_some() {
+        if backs_off || failure.is_some() {
             self.store(cx);
         }
         let message = status.message.clone();
         cx.emit(Event::Status { task, message });
     }
 
-    /// Forgets a task that cannot be running, without a status. It is replaced at once.
+    /// Removes a task that cannot be running, without waiting for a status. It is replaced without
+    /// backoff.
     pub fn give_up(&mut self, task_id: &TaskId, state: TaskState, why: &str, cx: &mut Context<'_>) {
         cx.shared.kills.remove(task_id);
         if let Some(task) = self.remove_task(task_id, state, cx) {
@@ -186,7 +203,7 @@ impl Service {
         }
     }
 
-    /// Forgets a task, and returns it in its last state.
+    /// Removes a task with its timers and references, and returns it in the final `state`.
     fn remove_task(
         &mut self,
         task_id: &TaskId,
@@ -196,7 +213,8 @@ impl Service {
         let mut task = self.tasks.remove(task_id)?;
         Arc::make_mut(&mut task).reported = state;
         record::delete_task(task_id, cx.step);
-        (cx.archive).release(&self.id, task.definition.version, cx.step);
+        cx.archive
+            .release(&self.id, task.definition.version, cx.step);
         cx.shared.timers.cancel(&Timer::Task(task_id.clone()));
         cx.shared.balancers.forget_task(task_id);
         self.stop_checks(&task, cx.shared);
@@ -207,15 +225,15 @@ impl Service {
                 cx.shared.pool.forget_unless_offered(&task.agent.id);
             }
         }
-        self.note_service(&task, cx);
+        self.review_config_after_exit(&task, cx);
         self.vacate_reservation(&task, cx);
-        self.note_vacancy(&task, cx);
-        // The constraints may allow an agent now that they have ruled out before.
+        self.record_vacancy(&task, cx);
+        // Without this task, the constraints may allow agents that they ruled out before.
         self.is_woken = true;
         Some(task)
     }
 
-    /// Announces the kill, and sends it after the time for draining. Returns the task.
+    /// Marks a task as being killed, and schedules the kill for after draining. Returns the task.
     pub fn kill(
         &mut self,
         task_id: &TaskId,
@@ -223,9 +241,9 @@ impl Service {
         cx: &mut Context<'_>,
     ) -> Option<Arc<Task>> {
         let before = Arc::clone(self.tasks.get(task_id)?);
-        if before
-            .kill
-            .is_some_and(|first| is_final(first) || !is_final(cause))
+        // A task that is already being killed keeps its cause, unless only the new cause is final.
+        if let Some(first) = before.kill
+            && (is_final(first) || !is_final(cause))
         {
             return Some(before);
         }
@@ -242,12 +260,13 @@ impl Service {
         Some(task)
     }
 
-    /// Sets or cancels the task's timer for its present state.
+    /// Sets or cancels the task's timer for its current state: the launch timeout, the minimum
+    /// uptime, or the next stage of the unreachable strategy.
     pub(super) fn set_deadline(&self, task: &Task, now: Now, shared: &mut Shared) {
         let after = match task.state() {
             TaskState::Staging | TaskState::Starting => Some(shared.config.launch_timeout),
-            // A new leader begins the trial again, because its wall clock may be ahead.
-            TaskState::Running if task.is_on_trial && task.is_up() => {
+            // A new leader restarts the minimum uptime, because its wall clock may be ahead.
+            TaskState::Running if task.awaits_min_uptime && task.is_up() => {
                 Some(min_uptime(&task.definition.app, &shared.config))
             }
             _ => self.next_stage(task, now).map(|(_, after)| after),
@@ -259,17 +278,24 @@ impl Service {
         }
     }
 
+    /// Returns what happens next to an unreachable task, and after how long. `None` if the task is
+    /// reachable, or is never replaced.
     fn next_stage(&self, task: &Task, now: Now) -> Option<(Stage, Duration)> {
         let passed = elapsed(task.unreachable_since?, now);
-        // A kill cannot reach the task. It is killed as an unknown one if it returns.
+        // A kill cannot reach the task. If it returns, it is killed as an unknown task.
         let is_unwanted = task
             .kill
             .is_some_and(|cause| is_final(cause) || task.is_inactive);
-        // An app that was removed and created again does not wait for its former volumes.
-        let has_lost_volume =
-            (task.reservation.as_ref()).is_some_and(|key| self.agent_of(key).is_none());
-        let is_given_up = is_unwanted || has_lost_volume;
-        let Some(active) = self.active.as_ref().filter(|_| !is_given_up) else {
+        // An app that was removed and created again does not wait for its previous volumes.
+        let has_lost_volume = task
+            .reservation
+            .as_ref()
+            .is_some_and(|key| self.agent_of(key).is_none());
+        if is_unwanted || has_lost_volume {
+            return Some((Stage::Expunge, Duration::ZERO));
+        }
+        let Some(active) = &self.active else {
+            // The app was removed.
             return Some((Stage::Expunge, Duration::ZERO));
         };
         let UnreachableStrategy::Enabled {
@@ -279,12 +305,14 @@ impl Service {
         else {
             return None;
         };
-        Some(match task.is_inactive {
-            false => (Stage::Deactivate, inactive_after.saturating_sub(passed)),
-            true => (Stage::Expunge, expunge_after.saturating_sub(passed)),
+        Some(if task.is_inactive {
+            (Stage::Expunge, expunge_after.saturating_sub(passed))
+        } else {
+            (Stage::Deactivate, inactive_after.saturating_sub(passed))
         })
     }
 
+    /// Handles the timer from [`Self::set_deadline`].
     pub fn on_task_timer(&mut self, task_id: &TaskId, cx: &mut Context<'_>) {
         let Some(task) = self.tasks.get(task_id) else {
             return;
@@ -294,7 +322,7 @@ impl Service {
             return;
         }
         if task.state() == TaskState::Running {
-            self.update(task_id, cx, |task| task.is_on_trial = false);
+            self.update(task_id, cx, |task| task.awaits_min_uptime = false);
             return;
         }
         match self.next_stage(task, cx.now) {
@@ -309,7 +337,7 @@ impl Service {
                 let task = self.remove_task(task_id, TaskState::Unreachable, cx);
                 if let Some(task) = task.filter(|task| task.kill.is_none()) {
                     let message = "The task was given up: its agent is unreachable.";
-                    self.note_failure(&task, message, cx.now);
+                    self.record_failure(&task, message, cx.now);
                     self.store(cx);
                 }
             }
@@ -317,14 +345,14 @@ impl Service {
         }
     }
 
-    /// Marks a task whose agent is due for maintenance, or is not any more. Returns whether the
-    /// task will have left the agent.
+    /// Marks a task to be moved if its agent is due for maintenance, and unmarks it otherwise.
+    /// Returns whether the task can leave the agent without loss.
     pub fn evacuate(&mut self, task_id: &TaskId, is_due: bool) -> bool {
         let Some(task) = self.tasks.get(task_id) else {
             return true;
         };
         let app = &task.definition.app;
-        // A task on every agent has nowhere to go, and nothing to lose.
+        // The task of an every-agent app has nowhere to move, but stopping it loses nothing.
         let can_move = !app.is_resident() && !app.every_agent;
         let loses_nothing = app.every_agent;
         let is_due = is_due || self.moves.contains_key(task_id);
@@ -336,7 +364,8 @@ impl Service {
     }
 }
 
-/// Whether the task is unwanted even if no other one may start while it is unreachable.
+/// Whether this cause makes the task unwanted in any case, so that it can be dropped while it is
+/// unreachable.
 fn is_final(cause: KillCause) -> bool {
     matches!(
         cause,

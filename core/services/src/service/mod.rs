@@ -1,12 +1,14 @@
-//! The tasks of one app: their launches, their states, their checks and their kills.
+//! The tasks of one app: their launches, states, checks and kills.
 //!
-//! Events only record facts. [`Service::steer`] then compares the tasks with the definition.
+//! Event handlers only record facts. [`Service::converge`] then compares the tasks with the
+//! definition, and decides what to launch and kill.
 
 mod approval;
 mod autoscale;
 mod backoff;
 mod checks;
 mod context;
+mod converge;
 mod data_wait;
 mod drain;
 mod every_agent;
@@ -17,15 +19,14 @@ mod lifecycle;
 mod moves;
 mod placement;
 mod pod;
+mod proven;
 mod record;
 mod reliability;
 mod resize;
 mod rollout;
 mod secret_rollback;
 mod secrets;
-mod served;
 mod spec;
-mod steer;
 mod tasks;
 mod uptime;
 mod volumes;
@@ -45,7 +46,7 @@ pub use rollout::{RolloutPlan, Verdict};
 pub use spec::{needs, spare_needs};
 pub use volumes::{Detached, Past};
 
-use crate::api::{ActionKind, Event, Failure, Setback, Task};
+use crate::api::{ActionKind, Event, FailedDeployment, Failure, Task};
 use crate::definition::{Definition, PathId, Version};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -66,44 +67,51 @@ use volumes::Reservations;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Service {
     id: PathId,
-    /// The version from which tasks are launched. It is older than the wanted one until the app's
-    /// step of a deployment begins. Without one, all tasks are killed.
+    /// The version from which tasks are launched. It is older than the latest version until the
+    /// app's deployment step starts. `None` for a removed app, whose tasks are all killed.
     active: Option<Arc<Definition>>,
     /// The action that a deployment waits for, and when it began.
     action: Option<(ActionKind, Time)>,
     tasks: TaskSet,
     /// How many tasks may be launched now, apart from the backoff.
     missing: usize,
-    /// Set while tasks are missing, and always for an app on every agent.
+    /// Set while tasks are missing, and always for an every-agent app.
     queued: Option<Box<Queued>>,
     /// Whether offers that were declined before may fit now.
     is_woken: bool,
-    /// The configurations that have not served, by their first versions, oldest first.
-    unserved: Vec<Version>,
+    /// The configurations that never had a ready task, oldest first. Each is identified by its
+    /// first version.
+    #[serde(rename = "unserved")]
+    unproven: Vec<Version>,
     #[serde(with = "backoff::with_end")]
     delay: Option<Delay>,
     last_failure: Option<Arc<Failure>>,
     reservations: Reservations,
-    /// For an app on every agent: the agents whose task has ended during an upgrade and has no
-    /// successor yet, with the time at which they are given up.
+    /// For an every-agent app: the agents whose task stopped during a rolling update and has no
+    /// replacement yet, each with the time at which the wait for it expires.
     vacancies: BTreeMap<AgentId, Time>,
-    /// For each secret, the oldest version that counts as received by a task.
+    /// For each secret, the oldest version that a task may have received.
     secrets: BTreeMap<String, u64>,
     secret_state: secret_rollback::SecretState,
-    /// Set during an action, once the app was steered.
-    rolling: Option<Box<rollout::RolloutState>>,
+    /// The progress of the current deployment action. Set before the app first converges in that
+    /// action.
+    #[serde(rename = "rolling")]
+    rollout_tracker: Option<Box<rollout::RolloutTracker>>,
     unapproved: Option<Unapproved>,
     /// Whether the missing tasks are launched from the approved version.
     is_refilling: bool,
-    setback: Option<Arc<Setback>>,
+    #[serde(rename = "setback")]
+    failed_deployment: Option<Arc<FailedDeployment>>,
     distrusted: Vec<Version>,
     /// The instances that autoscaling has chosen.
     scaled: Option<u32>,
-    /// The load balancers that have counted its requests. Each must report before it scales down.
+    /// The load balancers that have reported traffic for the app. All of them must report before it
+    /// scales down.
     reporters: BTreeSet<Arc<str>>,
     load: Option<Box<autoscale::Load>>,
     moves: BTreeMap<TaskId, moves::Move>,
-    room: resize::Room,
+    #[serde(rename = "room")]
+    resize: resize::ResizeState,
     #[serde(default)]
     data_hold: Option<DataHold>,
 }
@@ -118,23 +126,23 @@ impl Service {
             missing: 0,
             queued: None,
             is_woken: false,
-            unserved: Vec::new(),
+            unproven: Vec::new(),
             delay: None,
             last_failure: None,
             reservations: Reservations::default(),
             vacancies: BTreeMap::new(),
             secrets: BTreeMap::new(),
             secret_state: secret_rollback::SecretState::default(),
-            rolling: None,
+            rollout_tracker: None,
             unapproved: None,
             is_refilling: false,
-            setback: None,
+            failed_deployment: None,
             distrusted: Vec::new(),
             scaled: None,
             reporters: BTreeSet::new(),
             load: None,
             moves: BTreeMap::new(),
-            room: resize::Room::default(),
+            resize: resize::ResizeState::default(),
             data_hold: None,
         }
     }
@@ -162,11 +170,14 @@ impl Service {
     /// See [`crate::Services::lasting_state`].
     pub fn lasting_state(&self) -> String {
         let active = self.active.as_ref().map(|one| one.version);
-        let unapproved = self
-            .unapproved
-            .as_ref()
-            .map(|one| (one.approved.version, one.config, one.is_paused));
-        let versions = (active, unapproved, &self.unserved, &self.distrusted);
+        let unapproved = self.unapproved.as_ref().map(|unapproved| {
+            (
+                unapproved.approved.version,
+                unapproved.config,
+                unapproved.is_paused,
+            )
+        });
+        let versions = (active, unapproved, &self.unproven, &self.distrusted);
         let secrets = (&self.secrets, &self.secret_state);
         let scaling = (self.scaled, &self.reporters);
         let delay = self.delay.map(Delay::stored);
@@ -178,24 +189,30 @@ impl Service {
     /// The references of this service to definitions in the archive.
     pub fn references(&self) -> impl Iterator<Item = Version> {
         let tasks = self.tasks.all().values().map(|task| &task.definition);
-        let approved = self.unapproved.iter().map(|one| &one.approved);
+        let approved = self
+            .unapproved
+            .iter()
+            .map(|unapproved| &unapproved.approved);
         let all = tasks.chain(&self.active).chain(approved);
         all.map(|one| one.version)
     }
 
-    /// Continues an action that an earlier leader has begun.
+    /// Continues an action that a previous leader started.
     pub fn resume(&mut self, action: ActionKind, now: Time) {
         self.action = Some((action, now));
     }
 
-    /// Ends the action, because another deployment takes over. Vacant agents still count in it.
+    /// Clears the action because another deployment takes over. The vacant agents carry over to
+    /// that deployment.
     pub fn hand_over(&mut self) {
-        (self.action, self.rolling) = (None, None);
+        self.action = None;
+        self.rollout_tracker = None;
     }
 
     /// Ends the action, because it is finished or its deployment was cancelled.
     pub fn end_action(&mut self, cx: &mut Context<'_>) {
-        // Additions to reservations may be left over.
+        // Resources that were reserved for the rolling update may be left over. A sweep releases
+        // them.
         if self.action() == Some(ActionKind::Restart) && self.is_resident() {
             cx.shared.sweep(cx.now);
         }
@@ -203,8 +220,8 @@ impl Service {
         self.clear_vacancies(cx);
     }
 
-    /// Launches tasks from `definition` from now on. Only the action `Restart` replaces the tasks
-    /// that are outdated by it.
+    /// Makes `definition` the version from which tasks are launched, and starts `action`. Tasks
+    /// that become outdated are only replaced if the action is `Restart`.
     pub fn activate(
         &mut self,
         definition: Option<Arc<Definition>>,
@@ -212,8 +229,8 @@ impl Service {
         cx: &mut Context<'_>,
     ) {
         self.action = action.map(|kind| (kind, cx.now.mono));
-        self.rolling = None;
-        self.review_service(cx.now, &cx.shared.config);
+        self.rollout_tracker = None;
+        self.review_active_config(cx.now, &cx.shared.config);
         if let Some(after) = &definition {
             cx.archive.retain(&self.id, after.version);
         }
@@ -221,8 +238,8 @@ impl Service {
         if let Some(before) = &before {
             cx.archive.release(&self.id, before.version, cx.step);
         }
-        self.rebound(before.as_deref());
-        let config = |one: &Arc<Definition>| one.last_config_change_at;
+        self.adapt_autoscaling(before.as_deref());
+        let config = |definition: &Arc<Definition>| definition.last_config_change_at;
         if before.as_ref().map(config) != self.active.as_ref().map(config) {
             self.on_new_config(before, cx);
         }
@@ -239,8 +256,10 @@ impl Service {
         self.store(cx);
     }
 
+    /// Resets the state that belongs to the previous configuration, and recomputes which tasks are
+    /// outdated or misplaced.
     fn on_new_config(&mut self, before: Option<Arc<Definition>>, cx: &mut Context<'_>) {
-        let has_checks = |one: &Arc<Definition>| !one.app.health_checks.is_empty();
+        let has_checks = |definition: &Arc<Definition>| !definition.app.health_checks.is_empty();
         if let Some(before) = before.filter(has_checks) {
             cx.emit(Event::HealthChecksRemoved(before));
         }
@@ -248,23 +267,29 @@ impl Service {
             cx.emit(Event::HealthChecksAdded(after));
         }
         self.delay = None;
-        self.room = resize::Room::default();
+        self.resize = resize::ResizeState::default();
         self.dequeue(cx.shared);
         self.tasks.drop_census();
-        let mut verdicts = BTreeMap::new();
-        let mut changed: Vec<TaskId> = Vec::new();
+        // Comparing definitions is expensive, so do it once for each version.
+        let mut outdated_by_version = BTreeMap::new();
+        let mut changed: Vec<(TaskId, bool)> = Vec::new();
         for task in self.tasks.all().values() {
-            let verdict = verdicts.entry(task.definition.version);
-            if task.is_outdated != *verdict.or_insert_with(|| self.outdates(&task.definition)) {
-                changed.push(task.id.clone());
+            let is_outdated = *outdated_by_version
+                .entry(task.definition.version)
+                .or_insert_with(|| self.outdates(&task.definition));
+            if task.is_outdated != is_outdated {
+                changed.push((task.id.clone(), is_outdated));
             }
         }
-        for task_id in changed {
-            self.tasks.modify(&task_id, |task| task.is_outdated ^= true);
+        for (task_id, is_outdated) in changed {
+            self.tasks
+                .modify(&task_id, |task| task.is_outdated = is_outdated);
         }
         self.find_misplaced(cx);
     }
 
+    /// Whether tasks that were launched from `definition` must be replaced under the active
+    /// version.
     fn outdates(&self, definition: &Definition) -> bool {
         let Some(active) = &self.active else {
             return true;
@@ -272,13 +297,14 @@ impl Service {
         !active.adopts(definition) || self.secret_state.rejects(definition, active)
     }
 
-    /// Marks the tasks that break a constraint. Placement never causes this, but tasks that were
-    /// not counted at a placement may count again later.
+    /// Recomputes which tasks break a constraint, preferring to keep ready and older tasks.
+    /// Placement never breaks one, but a task that was not counted at the time may count again
+    /// later.
     fn find_misplaced(&mut self, cx: &mut Context<'_>) {
         let Some(app) = self.active.as_ref().map(|active| &active.app) else {
             return;
         };
-        // Tasks that are being killed still count at placements, so they are marked too.
+        // Include tasks that are being killed, because placement still counts them.
         let is_counted = |task: &&Arc<Task>| !task.is_outdated && !task.is_inactive;
         let mut tasks: Vec<_> = self.tasks.all().values().filter(is_counted).collect();
         if tasks.is_empty() || app.is_resident() {
@@ -297,24 +323,29 @@ impl Service {
             }
         }
         for task_id in changed {
-            self.update(&task_id, cx, |task| task.is_misplaced ^= true);
+            self.update(&task_id, cx, |task| task.is_misplaced = !task.is_misplaced);
         }
     }
 
-    /// Whether the other tasks rule out this one's agent. Unlike [`Self::find_misplaced`], it does
-    /// not visit them, which matters when many tasks return at once.
+    /// Whether this task's agent breaks a constraint, given the other tasks. Unlike
+    /// [`Self::find_misplaced`], this does not iterate over them, which matters when many tasks
+    /// return at once.
     fn is_contested(&mut self, task: &Task) -> bool {
         let is_counted = !task.is_outdated && task.reservation.is_none();
-        let Some(census) = self.census().filter(|_| is_counted) else {
+        let Some(census) = self.census() else {
             return false;
         };
+        if !is_counted {
+            return false;
+        }
         census.remove_as(&task.agent, task.is_misplaced);
         let is_admitted = census.admits(&task.agent);
         census.add_as(&task.agent, task.is_misplaced);
         !is_admitted
     }
 
-    /// The counts for the constraints. `None` only without an active version.
+    /// Returns the counts that constraints are checked against, and builds them on first use.
+    /// `None` only if there is no active version.
     fn census(&mut self) -> Option<&mut Census> {
         if self.tasks.census().is_none() {
             let agents = self.resident_agents();

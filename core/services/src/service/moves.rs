@@ -1,7 +1,7 @@
-//! Moves tasks to other agents on request. The successor starts first.
+//! Moves tasks to other agents on request. The replacement starts before the old task is killed.
 //!
-//! A move is a lease that is not stored. So it ends with the command that has asked for it, and an
-//! app is never left waiting for room that nothing asks for any more.
+//! A move is a lease that is not stored. So it expires when the command that requested it exits,
+//! and an app never keeps waiting for capacity for a move that was given up.
 
 use super::tasks::Class;
 use super::{Context, Service, Timer};
@@ -13,26 +13,28 @@ use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::time::Time;
 
 const LEASE: Duration = Duration::from_secs(60);
-/// After this time, the successor takes any other agent.
-const TARGET_PATIENCE: Duration = Duration::from_secs(30);
+/// After this time, the replacement may start on any other agent.
+const TARGET_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Move {
-    /// The agent for the successor, until that is launched or the time has passed.
+    /// The agent for the replacement, and until when to wait for it. Cleared after the launch or
+    /// the timeout.
     target: Option<(AgentId, Time)>,
     until: Time,
 }
 
 impl Service {
-    /// Begins or renews the move of a task.
+    /// Starts the move of a task, or renews its lease. `to` is the preferred agent for the
+    /// replacement.
     pub fn start_move(&mut self, task_id: &TaskId, to: Option<AgentId>, cx: &mut Context<'_>) {
         let until = cx.now.mono + LEASE;
-        let target = to.map(|agent_id| (agent_id, cx.now.mono + TARGET_PATIENCE));
+        let target = to.map(|agent_id| (agent_id, cx.now.mono + TARGET_TIMEOUT));
         let entry = self.moves.entry(task_id.clone());
         entry.or_insert(Move { target, until }).until = until;
         self.tasks.modify(task_id, |task| task.is_evacuating = true);
         let timer = Timer::Moves(self.id.clone());
-        let next = cx.now.mono + TARGET_PATIENCE;
+        let next = cx.now.mono + TARGET_TIMEOUT;
         let next = cx.shared.timers.at(&timer).map_or(next, |at| at.min(next));
         cx.shared.timers.set(timer, next);
     }
@@ -41,12 +43,15 @@ impl Service {
         self.moves.keys().filter(|id| self.tasks.get(id).is_some())
     }
 
+    /// Drops the targets and the moves that have timed out, and sets the timer for the next
+    /// timeout.
     pub fn expire_moves(&mut self, cx: &mut Context<'_>) {
         let now = cx.now.mono;
         self.moves.retain(|task_id, one| {
             one.target.take_if(|(_, until)| *until <= now);
             if one.until <= now {
-                (self.tasks).modify(task_id, |task| task.is_evacuating = false);
+                self.tasks
+                    .modify(task_id, |task| task.is_evacuating = false);
             }
             one.until > now
         });
@@ -57,24 +62,26 @@ impl Service {
         self.is_woken = true;
     }
 
-    /// The moves whose successors wait for a certain agent.
+    /// Returns each moving task whose replacement waits for a specific agent, with that agent.
     pub(super) fn targets(&self) -> Vec<(TaskId, AgentId)> {
         let target = |(id, one): (&TaskId, &Move)| Some((id.clone(), one.target.clone()?.0));
         self.moves.iter().filter_map(target).collect()
     }
 
+    /// Records that the replacement of a task was launched on its target agent.
     pub(super) fn reach_target(&mut self, task_id: &TaskId) {
         if let Some(one) = self.moves.get_mut(task_id) {
             one.target = None;
         }
     }
 
-    /// The agents that tasks are leaving. There are none if the app lacks instances, because any
-    /// agent is better for those than none.
+    /// Returns the agents that tasks are moving away from, which new tasks must avoid. Empty if the
+    /// app lacks instances, because any agent is then better than none.
     pub(super) fn sources(&self) -> BTreeSet<AgentId> {
-        let is_whole = self.tasks.count(Class::is_instance) >= self.wanted();
-        let tasks = self.moves.keys().filter_map(|id| self.tasks.get(id));
-        let leaving = tasks.filter(|_| is_whole);
-        leaving.map(|task| task.agent.id.clone()).collect()
+        if self.tasks.count(Class::is_instance) < self.wanted() {
+            return BTreeSet::new();
+        }
+        let moving = self.moves.keys().filter_map(|id| self.tasks.get(id));
+        moving.map(|task| task.agent.id.clone()).collect()
     }
 }

@@ -10,11 +10,12 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 impl Service {
-    /// The version in which missing tasks start until a person promotes or resumes an upgrade.
+    /// Returns the version in which missing tasks start while a rolling update waits for a user to
+    /// promote or resume it.
     pub fn version_until_approval(&self) -> Option<&Arc<Definition>> {
         let app = &self.active.as_ref()?.app;
         let awaits_promotion =
-            self.new_serving() >= self.canaries() && app.rollout.auto_promote.is_none();
+            self.new_ready_count() >= self.canaries() && app.rollout.auto_promote.is_none();
         let awaits_person = self.is_paused() || self.action.is_none() || awaits_promotion;
         if self.is_held() && awaits_person && !app.every_agent {
             self.fallback()
@@ -23,7 +24,8 @@ impl Service {
         }
     }
 
-    /// Call this on a copy: it activates `definition` without storing anything.
+    /// Describes the app as if `definition` had just been activated with `action`. Call this on a
+    /// clone: it changes the service without storing anything.
     pub fn into_placement(
         mut self,
         definition: &Arc<Definition>,
@@ -39,7 +41,7 @@ impl Service {
         for agent in self.resident_agents() {
             census.add(&agent);
         }
-        let is_old = self.old();
+        let is_old = self.old_task_filter();
         let mut instances = Vec::new();
         let mut ending = Vec::new();
         for task in self.tasks_in_kill_order(app.kill_selection) {
@@ -59,7 +61,7 @@ impl Service {
             }
         }
         let additions = self
-            .too_small()
+            .undersized_reservations()
             .into_iter()
             .map(|(key, agent, more)| (Reservation { key, agent }, more));
         AppPlacement {
@@ -82,19 +84,22 @@ impl Service {
         }
     }
 
+    /// Activates `definition` in memory only, and recomputes which tasks are outdated.
     fn assume_active(&mut self, definition: &Arc<Definition>) {
         let before = self.active.replace(Arc::clone(definition));
-        self.rebound(before.as_deref());
+        self.adapt_autoscaling(before.as_deref());
         self.tasks.drop_census();
         let tasks: Vec<Arc<Task>> = self.tasks.all().values().cloned().collect();
         for task in tasks {
             let is_outdated = self.outdates(&task.definition);
             if is_outdated != task.is_outdated {
-                (self.tasks).modify(&task.id, |task| task.is_outdated = is_outdated);
+                self.tasks
+                    .modify(&task.id, |task| task.is_outdated = is_outdated);
             }
         }
     }
 
+    /// Returns all tasks, ordered by class and then by `selection`.
     fn tasks_in_kill_order(&self, selection: KillSelection) -> Vec<Arc<Task>> {
         let mut tasks: Vec<Arc<Task>> = self.tasks.all().values().cloned().collect();
         tasks.sort_by_key(|task| task.staged_at);
@@ -105,7 +110,8 @@ impl Service {
         tasks
     }
 
-    /// The idle reservations once the tasks that are being killed have ended.
+    /// Returns the reservations that will be idle once the `ending` tasks have stopped, in the
+    /// order in which they will be used.
     fn idle_after(&self, ending: &[Arc<Task>]) -> Vec<Reservation> {
         let mut ending: Vec<&Arc<Task>> = ending.iter().collect();
         ending.sort_by_key(|task| task.kill == Some(KillCause::Scaled));

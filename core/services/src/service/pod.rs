@@ -1,5 +1,5 @@
-//! The instances of pods. Each is launched as a group of tasks, and their statuses are summed up in
-//! one status of the instance. All else treats an instance as one task.
+//! Pod instances. Each is launched as a task group, and the statuses of its containers are combined
+//! into one status. The rest of the scheduler treats an instance as one task.
 
 use super::backoff::shortened;
 use super::{Context, Service, spec};
@@ -19,7 +19,7 @@ use tepui_workload::{
     DefaultUser, GroupMember, GroupSpec, Network, Port, TaskSpec, check_result, variable_name,
 };
 
-/// The containers of an instance that is being launched.
+/// Returns the initial container statuses of a pod instance; none for an ordinary app.
 pub(super) fn staged(app: &App, now: Wall) -> Vec<ContainerStatus> {
     let status = ContainerStatus {
         state: TaskState::Staging,
@@ -30,8 +30,8 @@ pub(super) fn staged(app: &App, now: Wall) -> Vec<ContainerStatus> {
     vec![status; app.pod.as_ref().map_or(0, |pod| pod.containers.len())]
 }
 
-/// What all tasks of an app have in common, or those of each container of a pod. Rights are checked
-/// on it.
+/// Returns the task specs against which permissions are checked: one for an app, or one for each
+/// container of a pod. They lack everything that differs between tasks.
 pub fn outlines(app: &App, config: &Config) -> Vec<TaskSpec> {
     let Some(pod) = &app.pod else {
         return vec![spec::outline(app, config)];
@@ -39,29 +39,30 @@ pub fn outlines(app: &App, config: &Config) -> Vec<TaskSpec> {
     let labels = spec::bare(app).labels;
     let outline = |index| {
         let mut outline = spec::outline(&member(app, pod, index, config), config);
-        // Load balancers read the pod's labels, also those that a container replaces.
+        // Load balancers read the pod's labels, even those that a container overrides.
         outline.labels.extend_from_slice(&labels);
         outline
     };
     (0..pod.containers.len()).map(outline).collect()
 }
 
+/// Returns the container `index` of a pod as a standalone app.
 fn member(app: &App, pod: &Pod, index: usize, config: &Config) -> App {
     let mut member = app.member(pod, index);
-    // Agents replace root only for tasks that are not in a group, so the other user is named.
+    // Agents replace root only for tasks outside a group, so set the replacement user here.
     if let (DefaultUser::InsteadOfRoot(user), None) = (&config.user, member.image()) {
         member.user.get_or_insert_with(|| user.clone());
     }
     member
 }
 
-/// `None` if the task is no instance of a pod.
+/// Builds the task group for a pod instance. Returns `None` for the task of an ordinary app.
 pub(super) fn group(task: &Task, config: &Config) -> Option<GroupSpec> {
     let app = &task.definition.app;
     let pod = app.pod.as_deref()?;
     let assigned = Port::assigned(&app.ports, &task.host_ports);
     let endpoints = endpoint_variables(app, &assigned, &config.env_prefix);
-    let one = |(index, (own, task_id)): (usize, (&PodContainer, TaskId))| {
+    let build_member = |(index, (own, task_id)): (usize, (&PodContainer, TaskId))| {
         let member = member(app, pod, index, config);
         let host_ports: Vec<u16> = assigned[pod.ports_of(index)]
             .iter()
@@ -87,14 +88,16 @@ pub(super) fn group(task: &Task, config: &Config) -> Option<GroupSpec> {
         }
     };
     Some(GroupSpec {
-        executor_id: ExecutorId::new(task.id.as_str()).expect("both ids have the same rules"),
+        executor_id: ExecutorId::new(task.id.as_str())
+            .expect("task ids and executor ids have the same rules"),
         network: app.network.clone(),
         shares_limits: pod.shares_limits,
-        members: task.members().enumerate().map(one).collect(),
+        members: task.members().enumerate().map(build_member).collect(),
     })
 }
 
-/// Every container finds the endpoints of all of them.
+/// Returns the environment variables that give each container the port numbers of all endpoints in
+/// the pod.
 fn endpoint_variables(
     app: &App,
     assigned: &[Option<u16>],
@@ -103,10 +106,13 @@ fn endpoint_variables(
     let mut variables = BTreeMap::new();
     for (port, host) in app.ports.iter().zip(assigned) {
         let Some(name) = &port.name else { continue };
-        let inside = Some(port.container_port)
-            .filter(|number| *number != 0)
-            .or(*host)
-            .filter(|_| app.network != Network::Host);
+        let inside = if app.network == Network::Host {
+            None
+        } else if port.container_port != 0 {
+            Some(port.container_port)
+        } else {
+            *host
+        };
         let all = [
             ("ENDPOINT", inside.or(*host)),
             ("EP_HOST", *host),
@@ -139,7 +145,8 @@ fn container_variables(own: &PodContainer, task_id: &TaskId) -> Vec<(String, Str
     all.chain(ids).collect()
 }
 
-/// The state of an instance, and the index of the container that explains it.
+/// Combines the states of a pod's containers. Returns the state of the instance, and the index of
+/// the container that determines it.
 fn sum_up(containers: &[ContainerStatus]) -> (TaskState, usize) {
     use TaskState as S;
     let all = containers
@@ -147,7 +154,8 @@ fn sum_up(containers: &[ContainerStatus]) -> (TaskState, usize) {
         .enumerate()
         .map(|(index, own)| (own.state, index));
     let live = all.clone().filter(|(state, _)| !state.is_over());
-    // The end that is reported first may be that of a container that was killed for another one.
+    // Prefer a failure to a kill: the first reported exit may be that of a container that was
+    // killed because another one failed.
     let weight = |(state, _): &(S, usize)| match state {
         S::Finished => 0,
         S::Killed => 1,
@@ -157,7 +165,7 @@ fn sum_up(containers: &[ContainerStatus]) -> (TaskState, usize) {
     let has_failed = ended.is_some_and(|(state, _)| state != S::Finished);
     match (live.clone().min(), live.max()) {
         (_, Some(last @ (S::Unreachable | S::Killing, _))) => last,
-        // The agent kills the others, unless a container has ended with success.
+        // Once a container has failed, the agent kills the others.
         (Some((_, index)), _) if has_failed => (S::Killing, index),
         (Some(slowest), _) => slowest,
         (None, _) => ended.unwrap_or((S::Unknown, 0)),
@@ -173,7 +181,7 @@ impl Service {
         let Some(index) = before.members().position(|(_, own)| own == status.task_id) else {
             return;
         };
-        let Some(task) = self.note_container(&before, index, status, cx) else {
+        let Some(task) = self.record_container_status(&before, index, status, cx) else {
             return;
         };
         let (state, cause) = sum_up(&task.containers);
@@ -184,12 +192,17 @@ impl Service {
         let whole = TaskStatus {
             task_id: id.clone(),
             state,
-            message: match state.is_over() {
-                true => about(cause, &task.containers[cause].message),
-                false => about(index, &status.message),
+            message: if state.is_over() {
+                about(cause, &task.containers[cause].message)
+            } else {
+                about(index, &status.message)
             },
             // After a failed health check, the last statuses of all containers are unhealthy.
-            healthy: status.healthy.filter(|_| state.is_over()),
+            healthy: if state.is_over() {
+                status.healthy
+            } else {
+                None
+            },
             ..status.clone()
         };
         if state.is_over() || state == TaskState::Unreachable {
@@ -198,12 +211,13 @@ impl Service {
         self.on_status(&whole, cx);
         self.replace_if_checked_container_finished(id, cx);
         if status.state.is_over() && !state.is_over() {
-            self.on_early_end(id, status.state, (before.state(), whole.message), cx);
+            self.on_early_end(id, status.state, before.state(), whole.message, cx);
         }
     }
 
-    /// Records the status. Returns `None` if the container has ended before.
-    fn note_container(
+    /// Records the status of the container `index`, and returns the updated task. Returns `None` if
+    /// that container had already stopped.
+    fn record_container_status(
         &mut self,
         before: &Arc<Task>,
         index: usize,
@@ -215,13 +229,14 @@ impl Service {
             .get(index)
             .filter(|own| !own.state.is_over())?;
         let pod = before.definition.app.pod.as_deref()?;
-        // Statuses are repeated, and may be older than an answer to a reconciliation.
+        // Statuses are retried, so one may arrive after a newer state from reconciliation.
         if status.state < known.state && known.state != TaskState::Unreachable {
             return Some(Arc::clone(before));
         }
         let mut own = known.clone();
         if own.state != status.state {
-            (own.state, own.since) = (status.state, cx.now.wall);
+            own.state = status.state;
+            own.since = cx.now.wall;
         }
         if own.state.is_over() {
             own.message = shortened(&status.message);
@@ -229,27 +244,30 @@ impl Service {
         } else if pod.containers[index].check.is_some() {
             own.check = check_result(status).unwrap_or(own.check);
         }
-        let task = match own == *known {
-            true => Arc::clone(before),
-            false => self.update(&before.id, cx, |task| task.containers[index] = own)?,
+        let task = if own == *known {
+            Arc::clone(before)
+        } else {
+            self.update(&before.id, cx, |task| task.containers[index] = own)?
         };
         let Some(check) = pod.health_check_of(index) else {
             return Some(task);
         };
         if status.state.is_over() && task.health[check].alive == Some(true) {
-            // A failure stays, because it explains the end.
+            // Clear only a passing result. A failing one stays, because it explains why the
+            // container stopped.
             return self.update(&task.id, cx, |task| task.health[check].alive = None);
         }
         if status.state == TaskState::Running
             && let Some(passed) = status.healthy
         {
-            self.on_agent_result(&task, check, (status, passed), cx);
+            self.on_agent_result(&task, check, status, passed, cx);
         }
         Some(task)
     }
 
-    /// The agent lets the other containers continue after an exit with 0. But a health check cannot
-    /// pass without its container, so the instance would never serve again.
+    /// Kills a pod instance if one of its containers that has a health check exited with 0. The
+    /// agent would let the other containers keep running, but the instance could never become ready
+    /// again.
     fn replace_if_checked_container_finished(&mut self, id: &TaskId, cx: &mut Context<'_>) {
         let Some(task) = self.tasks.get(id).cloned() else {
             return;
@@ -275,7 +293,8 @@ impl Service {
         }
     }
 
-    /// The replacement does not wait for the other containers, so the delay cannot either.
+    /// Starts the backoff as soon as one container fails, because the replacement does not wait for
+    /// the other containers to stop.
     fn delay_replacement(&mut self, task: &Task, cx: &mut Context<'_>) {
         if !task.is_outdated || self.is_held() {
             self.back_off(task, cx);
@@ -283,22 +302,25 @@ impl Service {
         }
     }
 
-    /// A container has ended in `state` while others are left. `shown` was the instance's state.
+    /// Handles a container that stopped in `state` while others are still running. `previous_state`
+    /// is the instance's state before that.
     fn on_early_end(
         &mut self,
         id: &TaskId,
         state: TaskState,
-        (shown, message): (TaskState, String),
+        previous_state: TaskState,
+        message: String,
         cx: &mut Context<'_>,
     ) {
         let Some(task) = self.tasks.get(id).cloned() else {
             return;
         };
         match state {
-            // No agent has reported this end, so none would kill the others.
+            // This state comes from the master, so no agent will kill the other containers.
             TaskState::Unknown => drop(self.kill(id, KillCause::Replaced, cx)),
             TaskState::Failed if task.kill.is_none() => self.delay_replacement(&task, cx),
-            TaskState::Finished if task.state() == shown => {
+            // The instance's state is unchanged, so no event has reported this exit yet.
+            TaskState::Finished if task.state() == previous_state => {
                 cx.emit(Event::Status { task, message });
             }
             _ => {}

@@ -4,7 +4,7 @@ use super::approval::UnapprovedRecord;
 use super::backoff::Delay;
 use super::secret_rollback::SecretState;
 use super::{Context, Service, Shared};
-use crate::api::{ContainerStatus, Failure, Health, KillCause, Setback, Task};
+use crate::api::{ContainerStatus, FailedDeployment, Failure, Health, KillCause, Task};
 use crate::catalog::Archive;
 use crate::definition::{Definition, PathId, Version};
 use crate::keys::{self, RESERVATION, SERVICE, TASK, VACANCY, key};
@@ -28,11 +28,13 @@ struct ServiceRecord {
     delay: Option<Delay>,
     last_failure: Option<Arc<Failure>>,
     #[serde(default)]
-    unserved: Vec<Version>,
+    #[serde(rename = "unserved")]
+    unproven: Vec<Version>,
     #[serde(default)]
     secrets: BTreeMap<String, u64>,
     #[serde(default)]
-    setback: Option<Arc<Setback>>,
+    #[serde(rename = "setback")]
+    failed_deployment: Option<Arc<FailedDeployment>>,
     #[serde(default)]
     distrusted: Vec<Version>,
     #[serde(default)]
@@ -45,7 +47,7 @@ struct ServiceRecord {
     secret_state: SecretState,
 }
 
-/// See [`Task`].
+/// The stored form of a [`Task`].
 #[derive(Serialize, Deserialize)]
 struct TaskRecord<'a> {
     app: PathId,
@@ -57,14 +59,16 @@ struct TaskRecord<'a> {
     staged_at: Wall,
     started_at: Option<Wall>,
     health: Cow<'a, [Health]>,
-    is_ready: bool,
+    #[serde(rename = "is_ready")]
+    passed_readiness_check: bool,
     kill: Option<KillCause>,
     unreachable_since: Option<Wall>,
     is_inactive: bool,
     is_misplaced: bool,
     reservation: Option<Arc<str>>,
     #[serde(default)]
-    is_on_trial: bool,
+    #[serde(rename = "is_on_trial")]
+    awaits_min_uptime: bool,
     #[serde(default)]
     check: Option<CheckResult>,
     #[serde(default)]
@@ -90,20 +94,20 @@ pub(super) fn store_task(task: &Task, writes: &mut Writes) {
         staged_at: task.staged_at,
         started_at: task.started_at,
         health: Cow::Borrowed(&task.health),
-        is_ready: task.is_ready,
+        passed_readiness_check: task.passed_readiness_check,
         kill: task.kill,
         unreachable_since: task.unreachable_since,
         is_inactive: task.is_inactive,
         is_misplaced: task.is_misplaced,
         reservation: task.reservation.clone(),
-        is_on_trial: task.is_on_trial,
+        awaits_min_uptime: task.awaits_min_uptime,
         check: task.check,
         containers: Cow::Borrowed(&task.containers),
     };
     writes.put(key(TASK, &task.id), wire::encode(&record));
 }
 
-/// A stored task without the texts that its program has caused.
+/// Re-encodes a stored task without the messages that its program may have produced.
 pub fn task_without_messages(bytes: &[u8]) -> Result<Vec<u8>, DecodeError> {
     let mut record: TaskRecord<'_> = wire::decode(bytes)?;
     for health in record.health.to_mut() {
@@ -115,35 +119,36 @@ pub fn task_without_messages(bytes: &[u8]) -> Result<Vec<u8>, DecodeError> {
     Ok(wire::encode(&record))
 }
 
-/// The same for a stored service.
+/// Re-encodes a stored service without the failure messages that its programs may have produced.
 pub fn service_without_messages(bytes: &[u8]) -> Result<Vec<u8>, DecodeError> {
     let mut record: ServiceRecord = wire::decode(bytes)?;
     if let Some(failure) = &mut record.last_failure {
         Arc::make_mut(failure).message.clear();
     }
-    if let Some(setback) = &mut record.setback {
-        Arc::make_mut(setback).why.clear();
+    if let Some(failed_deployment) = &mut record.failed_deployment {
+        Arc::make_mut(failed_deployment).why.clear();
     }
     Ok(wire::encode(&record))
 }
 
-/// A stored task that has passed all its checks.
+/// Re-encodes a stored task as if it had passed all its checks.
 pub fn healthy_task(bytes: &[u8]) -> Result<Vec<u8>, DecodeError> {
     let mut record: TaskRecord<'_> = wire::decode(bytes)?;
     for health in record.health.to_mut() {
         health.alive = Some(true);
         health.first_success = Some(record.staged_at);
     }
-    record.is_ready = true;
-    record.is_on_trial = false;
+    record.passed_readiness_check = true;
+    record.awaits_min_uptime = false;
     Ok(wire::encode(&record))
 }
 
-/// A stored service whose versions have all served.
+/// Re-encodes a stored service as if all its versions had worked, with `scaled` as its autoscaled
+/// number of instances.
 pub fn settled_service(bytes: &[u8], scaled: Option<u32>) -> Result<Vec<u8>, DecodeError> {
     let mut record: ServiceRecord = wire::decode(bytes)?;
-    record.unserved.clear();
-    record.setback = None;
+    record.unproven.clear();
+    record.failed_deployment = None;
     record.scaled = scaled;
     Ok(wire::encode(&record))
 }
@@ -168,9 +173,9 @@ impl TaskRecord<'_> {
             staged_at: self.staged_at,
             started_at: self.started_at,
             health: self.health.into_owned(),
-            is_ready: self.is_ready,
+            passed_readiness_check: self.passed_readiness_check,
             readiness: None,
-            is_on_trial: self.is_on_trial,
+            awaits_min_uptime: self.awaits_min_uptime,
             kill: self.kill,
             unreachable_since: self.unreachable_since,
             is_inactive: self.is_inactive,
@@ -208,9 +213,9 @@ impl Service {
             active: self.active.as_ref().map(|active| active.version),
             delay: self.delay,
             last_failure: self.last_failure.clone(),
-            unserved: self.unserved.clone(),
+            unproven: self.unproven.clone(),
             secrets: self.secrets.clone(),
-            setback: self.setback.clone(),
+            failed_deployment: self.failed_deployment.clone(),
             distrusted: self.distrusted.clone(),
             scaled: self.scaled,
             reporters: self.reporters.clone(),
@@ -238,9 +243,9 @@ pub fn restore(
             archive.retain(&id, version);
         }
         service.last_failure = record.last_failure;
-        service.unserved = record.unserved;
+        service.unproven = record.unproven;
         service.secrets = record.secrets;
-        service.setback = record.setback;
+        service.failed_deployment = record.failed_deployment;
         service.distrusted = record.distrusted;
         service.scaled = record.scaled;
         service.reporters = record.reporters;
@@ -255,7 +260,7 @@ pub fn restore(
         let service = services.get_mut(&record.app).ok_or_else(|| corrupt(name))?;
         let definition = archive.load(&record.app, record.version)?;
         archive.retain(&record.app, record.version);
-        // The tasks of one agent share its description.
+        // Share one `Agent` value between all tasks on that agent, to save memory.
         match shared.pool.agent(&record.agent.id) {
             Some(agent) if *agent == record.agent => record.agent = Arc::clone(agent),
             _ if record.unreachable_since.is_none() => shared.pool.remember(&record.agent),

@@ -1,4 +1,4 @@
-//! Judges by an app's present and past tasks whether further tasks of a version would work.
+//! Estimates from an app's current and past tasks whether new tasks of a version would work.
 
 use super::Service;
 use super::backoff::Delay;
@@ -12,9 +12,9 @@ use tepui_core::ids::AgentId;
 use tepui_core::model::TaskState;
 use tepui_core::time::Wall;
 
-/// A failure counts for this long after its launch delay, even if all instances serve again.
+/// A failure counts for this long after its launch delay, even if all instances are ready again.
 const FAILURE_MEMORY: Duration = Duration::from_secs(60);
-/// A task counts as working beside failing ones once it has served for this long.
+/// While other tasks fail, a ready task counts as working once it has run for this long.
 const STEADY_AFTER: Duration = Duration::from_secs(10);
 
 fn age(then: Wall, now: Wall) -> Duration {
@@ -25,14 +25,15 @@ fn is_unhealthy(task: &Task) -> bool {
     task.health.iter().any(|check| check.alive == Some(false))
 }
 
-/// The last time that a task has ended by itself, or was killed by its checks.
+/// The last time that a task exited unexpectedly, or was killed by its health checks.
 struct LastEnd<'a> {
     at: Wall,
     config: &'a Definition,
 }
 
 impl Service {
-    /// What happens on agents for which `answers` is false says nothing about a program.
+    /// Estimates whether new tasks of `app` would work. Ignores tasks on agents for which `answers`
+    /// returns false, because their failures say nothing about the program.
     pub fn reliability(
         &self,
         app: &App,
@@ -62,20 +63,20 @@ impl Service {
             Some(end) => self.reliability_after(&end, &own, now),
             None => Reliability::Works,
         };
-        // It may only have lacked room.
-        let is_unproven = is_abandoned && !own.iter().any(|task| task.is_serving());
+        // The deployment did not succeed, but the cause may only have been a lack of capacity.
+        let is_unproven = is_abandoned && !own.iter().any(|task| task.is_ready());
         if reliability == Reliability::Works && is_unproven {
             return Reliability::Mixed;
         }
         reliability
     }
 
-    /// Whether `app` is the active version, and has stayed so after its deployment has failed.
+    /// Whether `app` is the active version, and its deployment failed without a rollback.
     fn has_missed_deadline(&self, app: &App) -> bool {
         self.active.as_ref().is_some_and(|active| {
-            let has_failed = self.setback().is_some_and(|setback| {
-                setback.outcome == Outcome::Failed
-                    && setback.version >= active.last_config_change_at
+            let has_failed = self.failed_deployment().is_some_and(|failed_deployment| {
+                failed_deployment.outcome == Outcome::Failed
+                    && failed_deployment.version >= active.last_config_change_at
             });
             has_failed && app.same_tasks(&active.app)
         })
@@ -87,36 +88,38 @@ impl Service {
             return false;
         };
         self.action.is_none()
-            && self.unserved.contains(&active.last_config_change_at)
+            && self.unproven.contains(&active.last_config_change_at)
             && self.tasks.count(|class| class.is_outdated) > 0
             && app.same_tasks(&active.app)
     }
 
-    /// `own` are the tasks of the configuration whose task has ended.
+    /// Estimates the reliability of a configuration after one of its tasks exited. `own` contains
+    /// the current tasks of that configuration.
     fn reliability_after(&self, end: &LastEnd<'_>, own: &[&Arc<Task>], now: Wall) -> Reliability {
         let config = end.config.last_config_change_at;
         let is_steady = |task: &&Arc<Task>| {
             let uptime = task.started_at.map(|start| age(start, now));
-            task.is_serving() && uptime.is_some_and(|uptime| uptime >= STEADY_AFTER)
+            task.is_ready() && uptime.is_some_and(|uptime| uptime >= STEADY_AFTER)
         };
         let is_healthy = |task: &&Arc<Task>| task.is_healthy() == Some(true);
-        let has_never_served = self.unserved.contains(&config) && !own.iter().any(is_healthy);
+        let was_never_ready = self.unproven.contains(&config) && !own.iter().any(is_healthy);
         let delay = self.delay.map(|delay| delay.stored().0).unwrap_or_default();
         // Each further crash in a row lengthens the delay.
         let is_repeated = delay > end.config.app.backoff.first;
         let is_soon_after = |time: Wall| age(end.at, time) < delay + FAILURE_MEMORY;
         let is_unproven_retry = |task: &&Arc<Task>| {
-            !task.is_serving() && task.staged_at >= end.at && is_soon_after(task.staged_at)
+            !task.is_ready() && task.staged_at >= end.at && is_soon_after(task.staged_at)
         };
         let is_current = is_soon_after(now) || own.iter().any(is_unproven_retry);
-        // An upgrade may be held because its previous version was broken.
+        // The exit is the only evidence about a previous version. It may have been broken, even
+        // though a held rolling update falls back to it.
         let is_last_sign = own.is_empty() && self.config() != Some(config);
         // An app may be suspended because it was crashing.
         let was_failing_when_suspended = self
             .active
             .as_ref()
             .is_some_and(|active| active.app.instances == 0 && is_soon_after(active.version.0));
-        if !own.iter().any(is_steady) && (has_never_served || (is_repeated && is_current)) {
+        if !own.iter().any(is_steady) && (was_never_ready || (is_repeated && is_current)) {
             Reliability::Fails
         } else if is_current || is_last_sign || was_failing_when_suspended {
             Reliability::Mixed
@@ -125,9 +128,10 @@ impl Service {
         }
     }
 
+    /// Returns the last task exit that the app itself caused, with the version of that task.
     fn last_end(&self, answers: &dyn Fn(&AgentId) -> bool) -> Option<LastEnd<'_>> {
         let failure = self.last_failure.as_deref();
-        // A task that exits with 0 delays the next one, but is not stored as a failure.
+        // A task that exits with 0 starts a backoff, but is not stored as a failure.
         if let Some((_, at)) = self.delay.map(Delay::stored)
             && failure.is_none_or(|failure| failure.at < at)
             && !self.is_held()
@@ -136,7 +140,7 @@ impl Service {
             return Some(LastEnd { at, config });
         }
         let failure = failure?;
-        // Other states follow from the loss of an agent.
+        // Other terminal states are caused by the loss of an agent.
         let is_own_fault = matches!(failure.state, TaskState::Failed | TaskState::Killed);
         if !is_own_fault || !answers(&failure.agent_id) {
             return None;
@@ -144,7 +148,8 @@ impl Service {
         let mut launched = self.active.iter().chain(self.fallback());
         Some(LastEnd {
             at: failure.at,
-            config: launched.find(|one| one.last_config_change_at <= failure.version)?,
+            config: launched
+                .find(|definition| definition.last_config_change_at <= failure.version)?,
         })
     }
 }

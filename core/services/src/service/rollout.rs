@@ -1,11 +1,12 @@
-//! Judges the progress of a deployment: its deadline, its crashes and its canaries.
+//! Tracks the progress of a deployment in one app: its deadline, crashes and canaries.
 //!
-//! Nothing here is stored. A new leader restarts the deadline and the canaries' time.
+//! Nothing here is stored. A new leader restarts the deadline and the time until automatic
+//! promotion.
 
 use super::held::is_new;
 use super::tasks::Condition;
 use super::{Context, Service, Timer};
-use crate::api::{ActionKind, Outcome, Phase, RolloutView, Setback, Task};
+use crate::api::{ActionKind, FailedDeployment, Outcome, Phase, RolloutView, Task};
 use crate::definition::{Definition, Rollout};
 use alloc::boxed::Box;
 use alloc::format;
@@ -15,58 +16,63 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::time::{Now, Time};
 
-/// Tasks that serve and fail in turns would never miss the deadline.
+/// A deployment fails after this many crashes, or this many times that its canaries stop being
+/// ready. Tasks that alternate between ready and failing would never miss the deadline.
 const LAPSES_MAX: usize = 3;
 /// A large app may have one crash for this many instances, if that is more than [`LAPSES_MAX`].
 const INSTANCES_PER_CRASH: usize = 10;
 
-/// What the deployment asks of an app.
+/// The rules that the current deployment applies to one app.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct RolloutPlan {
-    /// Without canaries unless they need a promotion, and the default in a rollback.
+    /// The app's `rollout` settings, with `canaries` set to 0 if no promotion is needed. A rollback
+    /// uses the defaults.
     pub rules: Rollout,
     pub is_paused: bool,
-    pub is_return: bool,
-    /// The last version that served, if the upgrade is held and replaces its tasks.
+    #[serde(rename = "is_return")]
+    pub is_rollback: bool,
+    /// The version from which missing tasks are launched while the rolling update is held.
     pub fallback: Option<Arc<Definition>>,
     /// The app's instances before the deployment.
     pub instances_before: u32,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct RolloutState {
+#[serde(rename = "RolloutState")]
+pub(super) struct RolloutTracker {
     pub plan: RolloutPlan,
-    /// The most wanted tasks that have served at once.
-    most_serving: usize,
-    /// From when the deadline counts; `None` while the app waits for nothing that can fail.
+    /// The highest number of up-to-date tasks that were ready at the same time.
+    #[serde(rename = "most_serving")]
+    most_ready: usize,
+    /// When the deadline started counting; `None` while the app waits for nothing that can fail.
     stalled_since: Option<Time>,
     /// See [`Service::deadline_extension`].
     extension: Duration,
-    /// Since when all canaries serve.
+    /// Since when all canaries have been ready.
     proven_since: Option<Time>,
-    /// How often the canaries have stopped serving.
+    /// How often the canaries have stopped being ready.
     lapses: usize,
-    /// How many new tasks have ended by themselves after they had served.
+    /// How many new tasks have crashed after they were ready.
     crashes: usize,
 }
 
-/// How far an app is at the moment.
+/// An app's current progress in its deployment.
 #[derive(Clone, Copy)]
 struct Progress {
-    /// The tasks that serve and are not to be replaced.
-    serving: usize,
-    canaries_serve: bool,
-    all_serve: bool,
+    /// The number of ready tasks that are not going to be replaced.
+    ready: usize,
+    canaries_are_ready: bool,
+    all_are_ready: bool,
 }
 
-/// What the deployment must do for an app.
+/// What must happen to a deployment because of one app's progress.
 pub enum Verdict {
     Promote,
-    /// With the cause, as the end of a sentence.
+    /// The deployment fails. The string is the cause, phrased as the end of a sentence.
     Fail(String),
 }
 
-impl RolloutState {
+impl RolloutTracker {
     fn fails_at(&self) -> Option<Time> {
         Some(self.stalled_since? + self.plan.rules.deadline? + self.extension)
     }
@@ -75,35 +81,39 @@ impl RolloutState {
         Some(self.proven_since? + self.plan.rules.auto_promote?)
     }
 
+    /// Updates the deadline and the promotion timer from the current progress.
     fn record(&mut self, progress: Progress, now: Time) {
-        if progress.canaries_serve {
+        if progress.canaries_are_ready {
             self.proven_since.get_or_insert(now);
         } else if self.proven_since.take().is_some() {
             self.lapses += 1;
         }
-        if progress.canaries_serve || progress.all_serve {
+        if progress.canaries_are_ready || progress.all_are_ready {
             // Waiting for a promotion, or for old tasks to stop, is not the new version's fault.
             self.stalled_since = None;
-        } else if progress.serving > self.most_serving || self.stalled_since.is_none() {
+        } else if progress.ready > self.most_ready || self.stalled_since.is_none() {
             // Progress restarts the deadline.
             self.stalled_since = Some(now);
         }
-        self.most_serving = self.most_serving.max(progress.serving);
+        self.most_ready = self.most_ready.max(progress.ready);
     }
 
     fn is_overdue(&self, now: Time) -> bool {
         self.fails_at().is_some_and(|at| at <= now)
     }
 
-    /// Why the deployment has failed. Only one with a deadline can.
+    /// Returns why the deployment has failed, if it has. Only a deployment with a deadline can
+    /// fail.
     fn failure(&self, wanted: usize, now: Time) -> Option<String> {
         let seconds = self.plan.rules.deadline?.as_secs_f64();
         if self.lapses >= LAPSES_MAX {
-            Some(format!("its canaries stopped serving {LAPSES_MAX} times"))
+            Some(format!(
+                "its canaries stopped being ready {LAPSES_MAX} times"
+            ))
         } else if self.crashes >= LAPSES_MAX.max(wanted / INSTANCES_PER_CRASH) {
             Some(format!("{} new tasks crashed", self.crashes))
         } else if self.is_overdue(now) {
-            Some(format!("no further task began to serve within {seconds} s"))
+            Some(format!("no further task became ready within {seconds} s"))
         } else {
             None
         }
@@ -111,27 +121,29 @@ impl RolloutState {
 }
 
 impl Service {
-    /// Whether the app has an action, and [`Self::guide`] was not called for it.
-    pub fn needs_guidance(&self) -> bool {
-        self.action.is_some() && self.rolling.is_none()
+    /// Whether the app has a deployment action, but no rollout plan for it yet.
+    pub fn needs_rollout_plan(&self) -> bool {
+        self.action.is_some() && self.rollout_tracker.is_none()
     }
 
-    /// Call this when the deployment was paused, resumed or promoted.
-    pub fn forget_guidance(&mut self) {
-        self.rolling = None;
+    /// Discards the rollout plan and its deadlines, so that both are recomputed. Call this when the
+    /// deployment was paused, resumed or promoted.
+    pub fn reset_rollout_plan(&mut self) {
+        self.rollout_tracker = None;
     }
 
-    pub fn guide(&mut self, plan: RolloutPlan) {
-        self.rolling = Some(Box::new(RolloutState {
+    pub fn set_rollout_plan(&mut self, plan: RolloutPlan) {
+        self.rollout_tracker = Some(Box::new(RolloutTracker {
             plan,
-            ..RolloutState::default()
+            ..RolloutTracker::default()
         }));
     }
 
-    /// The number of instances beyond which a paused deployment launches none.
+    /// If the deployment is paused, returns the number of instances beyond which no task is
+    /// launched.
     pub fn paused_at(&self) -> Option<usize> {
-        let plan = &self.rolling.as_ref()?.plan;
-        // What the load asks for is no part of the deployment.
+        let plan = &self.rollout_tracker.as_ref()?.plan;
+        // Autoscaling is not part of the deployment, so a pause does not limit it.
         if plan.is_paused && self.scaled.is_none() {
             Some(plan.instances_before as usize)
         } else {
@@ -140,72 +152,92 @@ impl Service {
     }
 
     pub fn is_paused(&self) -> bool {
-        self.rolling.as_ref().is_some_and(|one| one.plan.is_paused)
+        self.rollout_tracker
+            .as_ref()
+            .is_some_and(|one| one.plan.is_paused)
     }
 
-    /// How many canaries must serve before the promotion.
+    /// How many canaries must be ready before the promotion; 0 if no promotion is pending.
     pub fn canaries(&self) -> usize {
-        match &self.rolling {
+        match &self.rollout_tracker {
             Some(rollout) => self.wanted().min(rollout.plan.rules.canaries as usize),
             None => 0,
         }
     }
 
-    pub(super) fn new_serving(&self) -> usize {
-        (self.tasks).count(|class| is_new(class) && class.condition == Condition::Serving)
+    /// The number of ready tasks that are up to date and need not move.
+    pub(super) fn new_ready_count(&self) -> usize {
+        self.tasks
+            .count(|class| is_new(class) && class.condition == Condition::Ready)
     }
 
-    pub fn canaries_serve(&self) -> bool {
-        self.new_serving() >= self.canaries()
+    pub fn canaries_are_ready(&self) -> bool {
+        self.new_ready_count() >= self.canaries()
     }
 
-    /// Call this when a task has ended by itself, or because it was unhealthy.
-    pub(super) fn note_crash(&mut self, task: &Task) {
-        let was_healthy = task.health.iter().all(|one| one.first_success.is_some());
-        let has_served =
-            task.started_at.is_some() && was_healthy && task.is_ready && !task.is_on_trial;
-        // Tasks that never served are no progress, so the deadline covers them.
+    /// Counts a crash towards the failure of the current rolling update. Call this when a task
+    /// exited unexpectedly, or was killed as unhealthy.
+    pub(super) fn record_crash(&mut self, task: &Task) {
+        let was_healthy = task
+            .health
+            .iter()
+            .all(|health| health.first_success.is_some());
+        let was_ready = task.started_at.is_some()
+            && was_healthy
+            && task.passed_readiness_check
+            && !task.awaits_min_uptime;
+        // A task that was never ready did not restart the deadline, so the deadline already covers
+        // it.
         if self.action() == Some(ActionKind::Restart)
-            && has_served
+            && was_ready
             && !task.is_outdated
             && task.unreachable_since.is_none()
-            && let Some(rollout) = &mut self.rolling
+            && let Some(rollout) = &mut self.rollout_tracker
         {
             rollout.crashes += 1;
         }
     }
 
     fn progress(&self) -> Progress {
-        let is_old = self.old();
-        let serving = (self.tasks).count(|c| !is_old(c) && c.condition == Condition::Serving);
-        let is_everywhere = self.active.as_ref().is_some_and(|one| one.app.every_agent);
+        let is_old = self.old_task_filter();
+        let ready = self
+            .tasks
+            .count(|c| !is_old(c) && c.condition == Condition::Ready);
+        let is_everywhere = self
+            .active
+            .as_ref()
+            .is_some_and(|definition| definition.app.every_agent);
         Progress {
-            serving,
-            canaries_serve: self.canaries() > 0 && self.canaries_serve(),
-            all_serve: !is_everywhere && serving >= self.wanted(),
+            ready,
+            canaries_are_ready: self.canaries() > 0 && self.canaries_are_ready(),
+            // An every-agent app has no fixed number of instances to reach.
+            all_are_ready: !is_everywhere && ready >= self.wanted(),
         }
     }
 
-    /// Call this after the app was steered, if its action is not finished.
-    pub fn judge(&mut self, cx: &mut Context<'_>) -> Option<Verdict> {
+    /// Records the app's progress, and returns whether its deployment must now fail or be promoted.
+    /// Otherwise sets a timer for when that is due. Call this after [`Self::converge`] if the
+    /// action is not finished.
+    pub fn evaluate_rollout(&mut self, cx: &mut Context<'_>) -> Option<Verdict> {
         let progress = self.progress();
         let wanted = self.wanted();
         let now = cx.now.mono;
-        let rollout = self.rolling.as_mut()?;
-        // A wait for the app's data is not the new version's fault.
-        if rollout.plan.is_paused || !cx.shared.is_informed || self.data_hold.is_some() {
+        let rollout = self.rollout_tracker.as_mut()?;
+        // Stop the clocks: a pause, reconciliation or a wait for data is not the new version's
+        // fault.
+        if rollout.plan.is_paused || !cx.shared.is_reconciled || self.data_hold.is_some() {
             rollout.stalled_since = None;
             rollout.proven_since = None;
             return None;
         }
         rollout.record(progress, now);
         rollout.extension = Duration::ZERO;
-        // This visits tasks, so it is only computed when it matters.
+        // The extension iterates over tasks, so compute it only when the deadline has passed.
         if rollout.is_overdue(now) {
             let extension = self.deadline_extension(&cx.shared.config);
-            self.rolling.as_mut()?.extension = extension;
+            self.rollout_tracker.as_mut()?.extension = extension;
         }
-        let rollout = self.rolling.as_ref()?;
+        let rollout = self.rollout_tracker.as_ref()?;
         if let Some(cause) = rollout.failure(wanted, now) {
             return Some(Verdict::Fail(cause));
         }
@@ -218,14 +250,16 @@ impl Service {
         None
     }
 
+    /// Describes the app's deployment for users. `None` for a plain deployment without `rollout`
+    /// settings.
     pub fn rollout(&self, now: Now) -> Option<RolloutView> {
-        let rollout = self.rolling.as_ref()?;
+        let rollout = self.rollout_tracker.as_ref()?;
         let canaries = self.canaries();
         let phase = if rollout.plan.is_paused {
             Phase::Paused
-        } else if rollout.plan.is_return {
-            Phase::Returning
-        } else if canaries > 0 && self.canaries_serve() {
+        } else if rollout.plan.is_rollback {
+            Phase::RollingBack
+        } else if canaries > 0 && self.canaries_are_ready() {
             Phase::AwaitingPromotion
         } else if canaries > 0 {
             Phase::Canaries
@@ -237,56 +271,62 @@ impl Service {
         Some(RolloutView {
             phase,
             canaries,
-            canaries_serving: self.new_serving().min(canaries),
+            canaries_ready: self.new_ready_count().min(canaries),
             time_left: rollout.fails_at().map(|at| at.since(now.mono)),
             promotes_in: rollout.promotes_at().map(|at| at.since(now.mono)),
         })
     }
 
-    /// Why the deployment waits, if it is not for tasks.
+    /// Explains that the deployment is paused or waits for a promotion, if it does.
     pub fn why_on_hold(&self, now: Now) -> Option<String> {
         let view = self.rollout(now)?;
         let id = &self.id;
         Some(match (view.phase, view.promotes_in) {
             (Phase::Paused, _) => format!("Its deployment is paused: tepui resume {id}"),
             (Phase::AwaitingPromotion, Some(left)) => format!(
-                "Its canaries serve, and are promoted in {} s if they keep serving.",
+                "Its canaries are ready, and will be promoted in {} s if they stay ready.",
                 left.as_millis().div_ceil(1000)
             ),
             (Phase::AwaitingPromotion, None) => {
-                format!("Its canaries serve: tepui promote {id}, or tepui rollback {id}")
+                format!("Its canaries are ready: tepui promote {id}, or tepui rollback {id}")
             }
-            (Phase::Canaries | Phase::Rolling | Phase::Returning, _) => return None,
+            (Phase::Canaries | Phase::Rolling | Phase::RollingBack, _) => return None,
         })
     }
 
-    pub fn setback(&self) -> Option<&Arc<Setback>> {
-        self.setback.as_ref()
+    pub fn failed_deployment(&self) -> Option<&Arc<FailedDeployment>> {
+        self.failed_deployment.as_ref()
     }
 
-    pub fn set_setback(&mut self, setback: Setback, cx: &mut Context<'_>) {
-        self.setback = Some(Arc::new(setback));
+    pub fn set_failed_deployment(
+        &mut self,
+        failed_deployment: FailedDeployment,
+        cx: &mut Context<'_>,
+    ) {
+        self.failed_deployment = Some(Arc::new(failed_deployment));
         self.store(cx);
     }
 
-    /// Call this when a user has sent the definition that the app has already.
-    pub fn dismiss_setback(&mut self, cx: &mut Context<'_>) {
-        let Some(setback) = &self.setback else {
+    /// Dismisses the warning about the last failed deployment if the app has recovered. Call this
+    /// when a user submits the app's current definition again.
+    pub fn dismiss_failed_deployment(&mut self, cx: &mut Context<'_>) {
+        let Some(failed_deployment) = &self.failed_deployment else {
             return;
         };
-        let is_over = match setback.outcome {
+        let is_over = match failed_deployment.outcome {
             Outcome::Reverted(_) => true,
-            // This is the definition that failed, so it must have recovered.
+            // The app still has the definition that failed, so all its tasks must be up to date and
+            // ready.
             Outcome::Failed => {
                 let outdated = self.tasks.count(|c| c.is_instance() && c.is_outdated);
-                outdated == 0 && self.new_serving() >= self.wanted()
+                outdated == 0 && self.new_ready_count() >= self.wanted()
             }
             Outcome::Cancelled | Outcome::Superseded => false,
         };
-        if is_over && !setback.is_dismissed {
-            let mut dismissed = Setback::clone(setback);
+        if is_over && !failed_deployment.is_dismissed {
+            let mut dismissed = FailedDeployment::clone(failed_deployment);
             dismissed.is_dismissed = true;
-            self.set_setback(dismissed, cx);
+            self.set_failed_deployment(dismissed, cx);
         }
     }
 }

@@ -1,8 +1,8 @@
-//! Returns an app to the values of its secrets that worked, if a restart for new values fails.
+//! Rolls an app back to the secret values that worked, if a restart for new values fails.
 //!
-//! The app's tasks are then *pinned* to previous versions by a label, which the masters read when
-//! an agent fetches the values. Every later upgrade or restart tries the current values again, and
-//! ends the pins if it succeeds.
+//! The app's tasks are then *pinned* to the previous versions by a label, which the masters read
+//! when an agent fetches the values. Every later rolling update or restart tries the current values
+//! again, and removes the pins if it succeeds.
 
 use super::tasks::Condition;
 use super::{Context, Service};
@@ -18,14 +18,15 @@ use tepui_workload::SecretVersions;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SecretState {
-    /// The version of each secret with which all instances last served.
+    /// The version of each secret with which all instances were last ready.
     worked: BTreeMap<String, u64>,
     /// The last restart for changed secrets, until tasks are known to work with their values.
     restart: Option<SecretRestart>,
     failed: BTreeMap<String, FailedSecret>,
     /// The version of the last rollback. Later configurations get the current values.
     pinned_until: Version,
-    /// The configuration that this rollback left, if its tasks have other values than the pins.
+    /// The configuration that the last rollback replaced, if its tasks have other secret values
+    /// than the pinned ones.
     rejected: Option<Version>,
 }
 
@@ -38,7 +39,7 @@ struct SecretRestart {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct FailedSecret {
     version: u64,
-    /// The version that the app has returned to.
+    /// The previous version of the secret that the app was rolled back to.
     pinned: Option<u64>,
 }
 
@@ -50,7 +51,8 @@ impl SecretState {
         self.rejected == Some(config) && config != active.last_config_change_at
     }
 
-    /// The previous version of a secret that tasks of `definition` receive.
+    /// Returns the previous version of the secret `name` that tasks of `definition` are pinned to,
+    /// if the masters still have it.
     fn pin(&self, name: &str, definition: &Definition, known: &SecretVersions) -> Option<u64> {
         let version = self.failed.get(name)?.pinned?;
         let applies = definition.last_config_change_at <= self.pinned_until;
@@ -59,7 +61,7 @@ impl SecretState {
 }
 
 impl Service {
-    /// The labels that select previous values for a task of `definition`.
+    /// Returns the labels that pin a task of `definition` to previous secret values.
     pub(super) fn secret_pins(
         &self,
         definition: &Definition,
@@ -77,7 +79,7 @@ impl Service {
         labels
     }
 
-    /// Call this when a restart for changed secrets was activated.
+    /// Records which secrets have changed. Call this when the restart for them was activated.
     pub fn begin_secret_restart(&mut self, cx: &mut Context<'_>) {
         let mut changed = BTreeSet::new();
         for (name, version) in &self.secrets {
@@ -88,7 +90,7 @@ impl Service {
         self.secret_state.restart = self
             .config()
             .map(|config| SecretRestart { config, changed });
-        self.note_secrets(true, cx);
+        self.record_secret_versions(true, cx);
     }
 
     /// Whether the active configuration began with a restart for changed secrets.
@@ -97,7 +99,8 @@ impl Service {
         restart.is_some_and(|restart| Some(restart.config) == self.config())
     }
 
-    /// Call this when the versions that tasks receive have changed.
+    /// Forgets the last restart for changed secrets, unless it created the active configuration.
+    /// Call this when the secret versions that tasks receive have changed.
     pub(super) fn forget_earlier_secret_restart(&mut self) {
         if !self.is_secret_restart() {
             self.secret_state.restart = None;
@@ -120,11 +123,12 @@ impl Service {
                 _ => false,
             }
         });
-        if self.serves_with_noted_secrets(known) {
+        if self.is_ready_with_recorded_secrets(known) {
             if self.restarts_for_secrets() {
                 self.secret_state.worked.clone_from(&self.secrets);
             } else {
-                // Its tasks keep their values after a change, until an upgrade replaces them.
+                // This app does not restart for secrets, so its tasks keep their first values until
+                // a rolling update replaces them.
                 for (name, version) in &self.secrets {
                     let worked = self.secret_state.worked.entry(name.clone());
                     worked.or_insert(*version);
@@ -136,16 +140,22 @@ impl Service {
         }
     }
 
-    fn serves_with_noted_secrets(&self, known: &SecretVersions) -> bool {
+    /// Whether all instances are ready with the recorded secret versions, and no secret restart or
+    /// failure is pending.
+    fn is_ready_with_recorded_secrets(&self, known: &SecretVersions) -> bool {
         let state = &self.secret_state;
-        let serving = (self.tasks).count(|c| c.condition == Condition::Serving && !c.is_outdated);
+        let ready = self
+            .tasks
+            .count(|c| c.condition == Condition::Ready && !c.is_outdated);
         state.restart.is_none()
             && state.failed.is_empty()
             && !self.has_old_secret(known)
-            && serving >= self.wanted().max(1)
+            && ready >= self.wanted().max(1)
     }
 
-    /// Call this when all outdated tasks were replaced.
+    /// Records the current secret values as working, and removes the pins. Does nothing after a
+    /// rollback, whose tasks use the pinned values. Call this when all outdated tasks were
+    /// replaced.
     pub fn confirm_secrets(&mut self, cx: &mut Context<'_>) {
         let is_rollback = self.config() <= Some(self.secret_state.pinned_until);
         let confirmed = SecretState {
@@ -175,8 +185,9 @@ impl Service {
         names
     }
 
-    /// Call this when a restart for changed secrets has failed, before its rollback.
-    pub fn blame_secrets(&mut self, reverts: bool, cx: &mut Context<'_>) {
+    /// Marks the changed secrets as failed. If `reverts` is set, pins each to the version that last
+    /// worked. Call this when a restart for changed secrets has failed, before its rollback.
+    pub fn mark_secrets_failed(&mut self, reverts: bool, cx: &mut Context<'_>) {
         for name in self.changed_secrets() {
             let Some(version) = self.secrets.get(&name).copied() else {
                 continue;
@@ -191,15 +202,18 @@ impl Service {
         self.store(cx);
     }
 
-    /// Call this before a rollback with this version is activated. It keeps the pins that exist.
+    /// Extends the existing pins to the rollback with this version. Call this before the rollback
+    /// is activated.
     pub fn roll_back_secrets(&mut self, version: Version, cx: &mut Context<'_>) {
         if self.secrets.is_empty() {
             return;
         }
         let config = self.config();
         let state = &mut self.secret_state;
-        let has_pins = state.failed.values().any(|one| one.pinned.is_some());
+        let has_pins = state.failed.values().any(|secret| secret.pinned.is_some());
         if has_pins && config > Some(state.pinned_until) {
+            // The tasks of this configuration got the failed values, so the rollback must replace
+            // them.
             state.rejected = config;
         }
         state.pinned_until = version;

@@ -12,11 +12,16 @@ impl Service {
     }
 
     pub fn uses_secrets(&self) -> bool {
-        (self.active.as_ref()).is_some_and(|active| !active.app.secrets.sources.is_empty())
+        self.active
+            .as_ref()
+            .is_some_and(|active| !active.app.secrets.sources.is_empty())
     }
 
     pub(super) fn restarts_for_secrets(&self) -> bool {
-        let label = (self.active.as_ref()).and_then(|one| one.app.labels.get(SECRET_RESTART_LABEL));
+        let label = self
+            .active
+            .as_ref()
+            .and_then(|definition| definition.app.labels.get(SECRET_RESTART_LABEL));
         label.is_some_and(|value| value == "true")
     }
 
@@ -24,17 +29,20 @@ impl Service {
         !self.uses_secrets() || known.has_all(self.secret_names())
     }
 
-    /// Whether tasks may have an earlier value of a secret, and can be replaced now.
+    /// Whether tasks may have an outdated value of a secret, and all secrets exist so that they can
+    /// be restarted.
     pub fn has_old_secret(&self, known: &SecretVersions) -> bool {
         let mut received = self.secrets.iter();
         received.any(|(name, version)| known.get(name) > Some(*version))
             && self.has_its_secrets(known)
     }
 
-    /// Records the versions that the next tasks receive. An earlier version stays while tasks may
-    /// have it, unless they `are_replaced`. So the stored record tells a new leader which restarts
-    /// are still due.
-    pub fn note_secrets(&mut self, are_replaced: bool, cx: &mut Context<'_>) {
+    /// Records the secret versions that the app's tasks receive.
+    ///
+    /// For an app that restarts on changes, the older version stays recorded while tasks may still
+    /// have it, unless `are_replaced` is set. A new leader can then see from the record which
+    /// restarts are still due.
+    pub fn record_secret_versions(&mut self, are_replaced: bool, cx: &mut Context<'_>) {
         if !self.uses_secrets() && self.secrets.is_empty() {
             return;
         }

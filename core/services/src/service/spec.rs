@@ -16,9 +16,10 @@ use tepui_workload::{
     variable_name,
 };
 
+/// Returns the resources that an offer must have for one task of `definition`.
 pub fn needs(definition: &Definition, config: &Config) -> Needs {
     let app = &*definition.app;
-    // No `..` here: a new field must become a need, or be known to be none.
+    // No `..` here, so that adding a field forces a decision on whether it affects the needs.
     let App {
         cpus,
         mem,
@@ -33,7 +34,7 @@ pub fn needs(definition: &Definition, config: &Config) -> Needs {
         container: _,
         role: _,
         has_group_role: _,
-        // The amounts and the ports above include those of all its containers.
+        // The amounts and ports above already include those of all containers of a pod.
         pod: _,
         // These decide where and when tasks start. Predictions get them from `crate::placement`.
         constraints: _,
@@ -46,7 +47,7 @@ pub fn needs(definition: &Definition, config: &Config) -> Needs {
         kill_selection: _,
         unreachable: _,
         secrets: _,
-        // These do not decide whether a task has room.
+        // These do not affect whether a task fits on an agent.
         id: _,
         cmd: _,
         args: _,
@@ -75,16 +76,21 @@ pub fn needs(definition: &Definition, config: &Config) -> Needs {
             Port::needed(ports)
         },
         volumes: app.persistent_volumes(),
-        role: (config.framework.as_ref()).map(|_| app.group_role().unwrap_or(&config.role).clone()),
+        role: config
+            .framework
+            .as_ref()
+            .map(|_| app.group_role().unwrap_or(&config.role).clone()),
         disk_constraints: disk_constraints.clone(),
-        accepted_roles: match accepted_roles.is_empty() {
-            true => config.accepted_roles.clone(),
-            false => accepted_roles.clone(),
+        accepted_roles: if accepted_roles.is_empty() {
+            config.accepted_roles.clone()
+        } else {
+            accepted_roles.clone()
         },
     }
 }
 
-/// A service port that the scheduler has assigned stands for any host port.
+/// Returns the host ports for `requirePorts`. A service port that the scheduler assigned becomes 0,
+/// which means any port.
 fn required_ports(definition: &Definition) -> Vec<u16> {
     let required = |port| {
         if definition.assigned_ports.contains(&port) {
@@ -96,7 +102,7 @@ fn required_ports(definition: &Definition) -> Vec<u16> {
     definition.app.service_ports().map(required).collect()
 }
 
-/// The volumes of one instance, without anything for its task.
+/// Returns the needs of a spare: the volumes of one instance, without resources for a task.
 pub fn spare_needs(definition: &Definition, config: &Config) -> Needs {
     Needs {
         cpus: Scalar::ZERO,
@@ -108,6 +114,7 @@ pub fn spare_needs(definition: &Definition, config: &Config) -> Needs {
     }
 }
 
+/// Builds the full spec for launching a task of an ordinary app.
 pub(super) fn task(task: &Task, config: &Config) -> TaskSpec {
     let app = &task.definition.app;
     let mut spec = bare(app);
@@ -119,7 +126,7 @@ pub(super) fn task(task: &Task, config: &Config) -> TaskSpec {
     spec
 }
 
-/// What all tasks of an app have in common. Rights are checked on it.
+/// Returns what all tasks of an app have in common. Permissions are checked against this spec.
 pub(super) fn outline(app: &App, config: &Config) -> TaskSpec {
     let mut spec = bare(app);
     spec.command.environment = app.env.clone().into_iter().collect();
@@ -130,6 +137,7 @@ pub(super) fn outline(app: &App, config: &Config) -> TaskSpec {
     spec
 }
 
+/// Builds an app's task spec without its environment, executor and default user.
 pub(super) fn bare(app: &App) -> TaskSpec {
     let command = match app.custom_executor() {
         Some(path) => executor_command(path, app),
@@ -140,7 +148,10 @@ pub(super) fn bare(app: &App) -> TaskSpec {
         value: Some(value.clone()),
     };
     // Only the scheduler may select a previous value of a secret.
-    let labels = (app.labels.iter()).filter(|(key, _)| !key.starts_with(SECRET_VERSION_LABEL));
+    let labels = app
+        .labels
+        .iter()
+        .filter(|(key, _)| !key.starts_with(SECRET_VERSION_LABEL));
     TaskSpec {
         name: app.id.reversed(),
         command: CommandInfo {
@@ -166,7 +177,8 @@ pub(super) fn bare(app: &App) -> TaskSpec {
     }
 }
 
-/// As in Marathon, the app's command becomes the executor's arguments.
+/// Builds the command that starts a custom executor. As in Marathon, the app's command becomes its
+/// arguments.
 fn executor_command(path: &str, app: &App) -> CommandInfo {
     let quoted = |text: &str| format!("'{}'", text.replace('\'', "'\\''"));
     let arguments: Vec<String> = app.args.iter().map(|one| quoted(one)).collect();
@@ -177,7 +189,8 @@ fn executor_command(path: &str, app: &App) -> CommandInfo {
     ))
 }
 
-/// `app` and `host_ports` are those of the task, or of one of its containers.
+/// Builds the environment variables of a task, as Marathon does. For a pod, `app` and `host_ports`
+/// describe one container.
 pub(super) fn environment(
     app: &App,
     host_ports: &[u16],
@@ -186,11 +199,11 @@ pub(super) fn environment(
 ) -> BTreeMap<String, String> {
     let prefix = &config.env_prefix;
     let mut variables = BTreeMap::new();
-    // A task on the host's network that requested any port finds it under its own number too.
+    // On the host's network, each assigned host port N is also available as `PORT_N`.
     let is_host = app.network == Network::Host;
-    let own = host_ports
+    let own_ports: &[u16] = if is_host { host_ports } else { &[] };
+    let own = own_ports
         .iter()
-        .filter(|_| is_host)
         .map(|port| (format!("PORT_{port}"), port.to_string()));
     let host = [("HOST".into(), task.agent.hostname.clone())];
     let ports = port_variables(&app.ports, host_ports);
@@ -198,7 +211,8 @@ pub(super) fn environment(
         variables.insert(format!("{prefix}{name}"), value);
     }
     variables.insert("MESOS_TASK_ID".into(), task.id.to_string());
-    // Agents of Mesos pass their own variables on to tasks, and published definitions use this one.
+    // Mesos agents pass their own variables on to tasks, and published app definitions rely on this
+    // one.
     variables.insert("MESOS_HOSTNAME".into(), task.agent.hostname.clone());
     let mut set =
         |name: &str, value: String| variables.insert(format!("MARATHON_APP_{name}"), value);
@@ -225,6 +239,7 @@ pub(super) fn environment(
     variables
 }
 
+/// Converts a check to the form that agents run. Returns `None` for a check that the leader runs.
 fn agent_check(check: &HealthCheck) -> Option<workload::HealthCheck> {
     let index = CheckPort::Index(check.port_index.unwrap_or(0));
     let port = check.port.map_or(index, CheckPort::Number);

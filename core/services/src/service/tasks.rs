@@ -15,16 +15,18 @@ use tepui_workload::Census;
 /// How useful a task is. The least useful ones are killed first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Condition {
-    /// It is being killed. It uses its resources, but counts as no instance.
+    /// The task is being killed. It still uses its resources, but does not count as an instance.
     Ending,
-    /// It is unreachable, and counts for nothing any more.
+    /// The task has been unreachable for so long that it no longer counts as an instance.
     Inactive,
     Unreachable,
     Staging,
     Starting,
-    /// It runs, but is not healthy, not ready or on trial.
+    /// The task runs, but has not passed its health checks, its readiness check or its minimum
+    /// uptime.
     Running,
-    Serving,
+    #[serde(rename = "Serving")]
+    Ready,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -44,7 +46,7 @@ impl Class {
             TaskState::Unreachable => Condition::Unreachable,
             TaskState::Staging => Condition::Staging,
             TaskState::Starting => Condition::Starting,
-            _ if task.is_serving() => Condition::Serving,
+            _ if task.is_ready() => Condition::Ready,
             _ => Condition::Running,
         };
         Class {
@@ -64,11 +66,12 @@ impl Class {
 /// Which tasks the constraints are compared with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Counted {
-    /// As in Marathon, so that an upgrade may start a new task beside an old one.
+    /// Only up-to-date tasks, as in Marathon, so that a rolling update may start a new task beside
+    /// an old one.
     Current,
-    /// For an app on every agent, whose tasks are replaced in place.
+    /// All tasks. For every-agent apps, whose tasks are replaced in place.
     All,
-    /// For an app with persistent volumes. Its reservations are counted.
+    /// No tasks. For apps with persistent volumes, whose reservations are counted instead.
     Reservations,
 }
 
@@ -90,7 +93,7 @@ impl Counted {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct TaskSet {
     all: Tasks,
-    /// Ordered by the time of the launch. No set is empty.
+    /// The tasks of each class, ordered by launch time. No set is empty.
     classes: BTreeMap<Class, BTreeSet<(Wall, TaskId)>>,
     counts: Counts,
     unreachable: usize,
@@ -98,12 +101,13 @@ pub struct TaskSet {
     census: Option<Box<(Census, Counted)>>,
 }
 
-/// The app's constraints, without instances.
+/// Returns a census for the app's constraints in which no instance is counted yet.
 pub fn empty_census(app: &App) -> Census {
     let census = Census::new(&app.constraints);
-    match app.every_agent {
-        true => census.one_per_agent(),
-        false => census,
+    if app.every_agent {
+        census.one_per_agent()
+    } else {
+        census
     }
 }
 
@@ -143,6 +147,7 @@ impl TaskSet {
         Some(task)
     }
 
+    /// Adds a task to its class, the counts and the census.
     fn index(&mut self, task: &Task) {
         let class = self.classes.entry(Class::of(task)).or_default();
         class.insert((task.staged_at, task.id.clone()));
@@ -154,6 +159,7 @@ impl TaskSet {
         }
     }
 
+    /// Removes a task from its class, the counts and the census.
     fn unindex(&mut self, task: &Task) {
         let class = Class::of(task);
         if let Some(members) = self.classes.get_mut(&class) {
@@ -170,6 +176,7 @@ impl TaskSet {
         }
     }
 
+    /// Applies `change` to each counter that includes the task.
     fn tally(&mut self, task: &Task, change: impl Fn(&mut usize)) {
         let counts = &mut self.counts;
         match task.state() {
@@ -187,37 +194,37 @@ impl TaskSet {
         }
     }
 
-    /// The number of tasks in some classes.
-    pub fn count(&self, wanted: impl Fn(Class) -> bool) -> usize {
-        let classes = self.classes.iter().filter(|(class, _)| wanted(**class));
+    /// Returns the number of tasks whose class `filter` accepts.
+    pub fn count(&self, filter: impl Fn(Class) -> bool) -> usize {
+        let classes = self.classes.iter().filter(|(class, _)| filter(**class));
         classes.map(|(_, members)| members.len()).sum()
     }
 
-    /// The tasks in some classes.
-    pub fn members(&self, wanted: impl Fn(Class) -> bool) -> impl Iterator<Item = &Arc<Task>> {
+    /// Returns the tasks whose class `filter` accepts.
+    pub fn members(&self, filter: impl Fn(Class) -> bool) -> impl Iterator<Item = &Arc<Task>> {
         let classes = self
             .classes
             .iter()
-            .filter(move |(class, _)| wanted(**class));
+            .filter(move |(class, _)| filter(**class));
         let members = classes.flat_map(|(_, members)| members);
         members.filter_map(|(_, task_id)| self.get(task_id))
     }
 
-    /// The tasks of the least useful of some classes, oldest first.
+    /// Returns the tasks of the least useful class that `filter` accepts, oldest first.
     pub fn least_useful(
         &self,
-        wanted: impl Fn(Class) -> bool,
+        filter: impl Fn(Class) -> bool,
     ) -> Option<&BTreeSet<(Wall, TaskId)>> {
-        // Of equal conditions, abandoned tasks come first, and then outdated ones.
-        let classes = self.classes.iter().filter(|(class, _)| wanted(**class));
+        // Within one condition, abandoned tasks come first, and then outdated ones.
+        let classes = self.classes.iter().filter(|(class, _)| filter(**class));
         let first = classes
             .min_by_key(|(class, _)| (class.condition, !class.is_abandoned, !class.is_outdated));
         first.map(|(_, members)| members)
     }
 
-    /// The task to kill first among some classes.
-    pub fn victim(&self, wanted: impl Fn(Class) -> bool, order: KillSelection) -> Option<TaskId> {
-        let members = self.least_useful(wanted)?;
+    /// Returns the task to kill first among the classes that `filter` accepts.
+    pub fn victim(&self, filter: impl Fn(Class) -> bool, order: KillSelection) -> Option<TaskId> {
+        let members = self.least_useful(filter)?;
         let (_, task_id) = match order {
             KillSelection::YoungestFirst => members.last(),
             KillSelection::OldestFirst => members.first(),
@@ -233,7 +240,8 @@ impl TaskSet {
         self.census.as_deref_mut().map(|(census, _)| census)
     }
 
-    /// Counts the tasks for the constraints of `app`, from now on.
+    /// Builds the census for the constraints of `app`. From then on it is updated with every change
+    /// of a task.
     pub fn build_census(&mut self, app: &App) -> &mut Census {
         let mut census = empty_census(app);
         let counted = Counted::of(app);
@@ -247,7 +255,7 @@ impl TaskSet {
         self.census = None;
     }
 
-    /// Whether the classes and counts are those of the tasks.
+    /// Whether the cached classes and counts match the tasks.
     pub fn is_consistent(&self) -> bool {
         let mut fresh = TaskSet::default();
         self.all.values().for_each(|task| fresh.index(task));

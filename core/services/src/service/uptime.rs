@@ -1,5 +1,6 @@
-//! The minimum uptime: a task on trial serves only after it has run, and has passed its health
-//! checks, for a while. So a version that crashes soon replaces no task that works.
+//! The minimum uptime: a new task counts as ready only after it has run and passed its health
+//! checks for a while. So a version that crashes soon after starting does not replace working
+//! tasks.
 
 use super::Service;
 use super::tasks::{Class, Condition};
@@ -14,7 +15,7 @@ pub(super) fn min_uptime(app: &App, config: &Config) -> Duration {
 
 impl Service {
     /// Whether a task that is launched from `app` now must reach the minimum uptime.
-    pub(super) fn needs_trial(&self, app: &App, config: &Config) -> bool {
+    pub(super) fn needs_min_uptime(&self, app: &App, config: &Config) -> bool {
         if min_uptime(app, config).is_zero() {
             return false;
         }
@@ -28,17 +29,18 @@ impl Service {
         if !app.health_checks.is_empty() && app.rollout == Rollout::default() {
             return false;
         }
-        // Tasks that replace none do not wait, because no kill depends on them.
+        // Only a task that replaces another one must wait, because a kill depends on it.
         let is_replaceable = |c: Class| c.is_instance() && (c.is_outdated || c.must_move);
         self.action() == Some(ActionKind::Restart) || self.tasks.count(is_replaceable) > 0
     }
 
-    /// How long the deadline of a deployment is extended, because a new task has passed its health
-    /// checks and only lacks uptime. Otherwise the deadline would have to cover both.
+    /// Returns by how much to extend the deployment's deadline: by the minimum uptime if a new task
+    /// has passed its health checks and only lacks that uptime. Otherwise the deadline would have
+    /// to cover both.
     pub(super) fn deadline_extension(&self, config: &Config) -> Duration {
         let is_waiting = |c: Class| c.condition == Condition::Running && !c.is_outdated;
         for task in self.tasks.members(is_waiting) {
-            if task.is_on_trial && !task.health.is_empty() && task.is_up() {
+            if task.awaits_min_uptime && !task.health.is_empty() && task.is_up() {
                 return min_uptime(&task.definition.app, config);
             }
         }

@@ -1,8 +1,8 @@
 //! Apps with persistent volumes. Each instance has a reservation on one agent, and all its tasks
 //! run there.
 //!
-//! A reservation is stored before it is requested. It leaves its app only by [`Service::detach`],
-//! and the scheduler's module `data` decides what becomes of it.
+//! A reservation is stored before it is requested. It leaves its app only through
+//! [`Service::detach`], and the scheduler's `data` module decides what happens to it then.
 
 use super::{Context, Service, Shared, Timer};
 use crate::api::{KillCause, Task};
@@ -23,29 +23,33 @@ use tepui_workload::{Agent, Needs, Pool};
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Reservation {
     agent: Arc<Agent>,
-    /// Whether it was seen in an offer or has had a task. Until then its request may be lost.
+    /// Whether an offer or a task has shown that the reservation exists. Until then, the request
+    /// for it may have been lost.
     is_confirmed: bool,
-    /// Whether its task was scaled away. Then it is used only after the other idle ones.
+    /// Whether its task was killed by a scale-down. Such a reservation is reused after all other
+    /// idle ones.
     is_stopped: bool,
-    /// The version of its last task.
+    /// The app version of the last task on this reservation.
     #[serde(default)]
     ran: Version,
-    /// The sizes of its volumes at the last launch. After a return they exceed the definition's.
+    /// The sizes of the volumes at the last launch. After a rollback, they can be larger than in
+    /// the definition.
     #[serde(default)]
     sizes: Vec<Scalar>,
-    /// Whether its volumes exist, as when a task has started on them. Then they are never created
-    /// again.
+    /// Whether the volumes are known to exist, for example because a task has started on them. They
+    /// are then never created again.
     #[serde(default)]
     has_run: bool,
-    /// When its last task ended. It counts only if `is_stopped`.
+    /// When the last task stopped. Used only if `is_stopped` is set.
     #[serde(default)]
     stopped_at: Wall,
-    /// Whether this record is from a backup, and nothing has shown yet that it still holds.
+    /// Whether this record comes from a backup, and no offer or task has confirmed it yet.
     #[serde(default)]
     is_unverified: bool,
 }
 
-/// The order in which idle reservations are used. The last one to stop has the newest data.
+/// The sort key by which idle reservations are reused. Those stopped by a scale-down come last, the
+/// most recently stopped first, because it has the newest data.
 type Rank = Option<Reverse<Wall>>;
 
 impl Reservation {
@@ -54,22 +58,22 @@ impl Reservation {
     }
 }
 
-/// What a reservation remembers while it belongs to no app.
+/// The state of a reservation that is preserved while it is not attached to an app.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Past {
-    /// When its task was scaled away, if it was.
+    /// When a scale-down stopped its task, if one did.
     pub stopped_at: Option<Wall>,
     pub sizes: Vec<Scalar>,
-    /// Whether its volumes were created. Then they are never created again.
+    /// Whether the volumes were created. They are then never created again.
     #[serde(default)]
     pub has_volumes: bool,
 }
 
-/// A reservation on its way from an app, or to one.
+/// A reservation that is being detached from an app, or attached to one.
 #[derive(Clone, Debug)]
 pub struct Detached {
     pub agent: Arc<Agent>,
-    /// Whether it was seen in an offer or has had a task.
+    /// Whether an offer or a task has shown that the reservation exists.
     pub is_confirmed: bool,
     pub past: Past,
 }
@@ -77,7 +81,7 @@ pub struct Detached {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Reservations {
     all: BTreeMap<Arc<str>, Reservation>,
-    /// Those without a task, in the order in which they are used.
+    /// The reservations without a task, in the order in which they are reused.
     idle: BTreeSet<(Rank, Arc<str>)>,
 }
 
@@ -87,12 +91,12 @@ impl Reservations {
         self.all.insert(key, reservation);
     }
 
-    /// Those without a task, in the order in which they are used.
+    /// The reservations without a task, in the order in which they are reused.
     pub fn idle(&self) -> impl ExactSizeIterator<Item = (&Arc<str>, &Arc<Agent>)> {
         self.idle.iter().map(|(_, key)| (key, &self.all[key].agent))
     }
 
-    /// Returns whether the reservation was idle.
+    /// Removes a reservation from the idle set. Returns whether it was idle.
     fn occupy(&mut self, key: &Arc<str>) -> bool {
         let rank = self.all.get(key).map(Reservation::rank);
         rank.is_some_and(|rank| self.idle.remove(&(rank, Arc::clone(key))))
@@ -114,7 +118,8 @@ impl Service {
         }
     }
 
-    /// Call this once after all tasks and reservations were restored.
+    /// Marks the reservations that have tasks as occupied, and starts the timeouts of unconfirmed
+    /// idle ones. Call this once, after all tasks and reservations were restored.
     pub(super) fn occupy_reservations(&mut self, now: Now, shared: &mut Shared) {
         if self.reservations.all.is_empty() {
             return;
@@ -128,6 +133,7 @@ impl Service {
         }
     }
 
+    /// Starts the timeout for a reservation, unless it is already known to exist.
     fn await_confirmation(&self, key: &Arc<str>, now: Now, shared: &mut Shared) {
         if !self.reservations.all[key].is_confirmed {
             let timer = Timer::Reservation(self.id.clone(), Arc::clone(key));
@@ -140,7 +146,8 @@ impl Service {
     pub(super) fn use_reservation(
         &mut self,
         key: &Arc<str>,
-        (task, resources): (&Task, &Resources),
+        task: &Task,
+        resources: &Resources,
         cx: &mut Context<'_>,
     ) {
         let is_new = !self.reservations.all.contains_key(key);
@@ -162,10 +169,13 @@ impl Service {
         };
         let entry = self.reservations.all.entry(Arc::clone(key));
         let reservation = entry.or_insert_with(new);
-        (reservation.is_stopped, reservation.ran) = (false, task.definition.version);
+        reservation.is_stopped = false;
+        reservation.ran = task.definition.version;
         let size = |path: &str| {
             let is_there = |one: &Resource| {
-                (one.kind.volume()).is_some_and(|volume| *volume.container_path == *path)
+                one.kind
+                    .volume()
+                    .is_some_and(|volume| *volume.container_path == *path)
             };
             resources.filter(is_there).scalar("disk")
         };
@@ -174,16 +184,22 @@ impl Service {
         self.store_reservation(key, cx);
     }
 
-    /// The sizes of a task's volumes. It is empty if an earlier release has launched it.
+    /// Returns the sizes of a task's volumes. Empty if an earlier release launched the task.
     pub(super) fn sizes(&self, task: &Task) -> &[Scalar] {
-        (task.reservation.as_ref()).map_or(&[], |key| self.sizes_of(key))
+        task.reservation
+            .as_ref()
+            .map_or(&[], |key| self.sizes_of(key))
     }
 
     pub fn sizes_of(&self, key: &str) -> &[Scalar] {
-        (self.reservations.all.get(key)).map_or(&[], |one| &one.sizes)
+        self.reservations
+            .all
+            .get(key)
+            .map_or(&[], |reservation| &reservation.sizes)
     }
 
-    /// The largest size that the volume with this index has got. `None` if that is not known.
+    /// Returns the largest actual size of the volume `index` across all instances, or `None` if a
+    /// size is unknown.
     pub fn granted(&self, index: usize) -> Option<Scalar> {
         let mut all = self.reservations.all.values();
         all.try_fold(Scalar::ZERO, |most, one| {
@@ -197,7 +213,10 @@ impl Service {
     }
 
     pub fn is_unverified(&self, key: &str) -> bool {
-        (self.reservations.all.get(key)).is_some_and(|one| one.is_unverified)
+        self.reservations
+            .all
+            .get(key)
+            .is_some_and(|one| one.is_unverified)
     }
 
     pub fn set_unverified(&mut self, key: &str, is_unverified: bool, cx: &mut Context<'_>) {
@@ -209,13 +228,19 @@ impl Service {
         }
     }
 
-    /// Call this when a reservation is offered by its agent, or by that agent's successor.
-    pub fn claim(&mut self, key: &Arc<str>, agent_id: &AgentId, cx: &mut Context<'_>) {
+    /// Handles an offer of an attached reservation from its agent, which may have a new id.
+    /// Confirms the reservation, and releases resources that it no longer needs.
+    pub fn on_reservation_offered(
+        &mut self,
+        key: &Arc<str>,
+        agent_id: &AgentId,
+        cx: &mut Context<'_>,
+    ) {
         let Some(reservation) = self.reservations.all.get(key) else {
             return;
         };
         if reservation.agent.id != *agent_id {
-            self.follow(key, agent_id, cx);
+            self.move_to_new_agent_id(key, agent_id, cx);
         }
         self.confirm(key, cx);
         self.trim(key, agent_id, cx);
@@ -223,7 +248,10 @@ impl Service {
 
     /// The keys and agents of all reservations.
     pub fn reservations(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<Agent>)> {
-        (self.reservations.all.iter()).map(|(key, one)| (key, &one.agent))
+        self.reservations
+            .all
+            .iter()
+            .map(|(key, one)| (key, &one.agent))
     }
 
     pub fn task_on(&self, key: &Arc<str>) -> Option<&Arc<Task>> {
@@ -231,32 +259,38 @@ impl Service {
         tasks.find(|task| task.reservation.as_ref() == Some(key))
     }
 
-    /// Whether the active configuration has run on a reservation.
+    /// Whether the new version has already run on a reservation.
     fn is_upgraded(&self, key: &str) -> bool {
         let ran = self.reservations.all[key].ran;
-        // A canary that was replaced has also left the approved version.
+        // Any version after the fallback counts, such as a canary that was itself replaced.
         self.fallback().is_some_and(|one| ran > one.version)
-            || (self.active.as_ref()).is_some_and(|active| ran >= active.last_config_change_at)
+            || self
+                .active
+                .as_ref()
+                .is_some_and(|active| ran >= active.last_config_change_at)
     }
 
+    /// The number of idle reservations on which the new version has already run.
     pub(super) fn upgraded_idle(&self) -> usize {
         let idle = self.reservations.idle();
         idle.filter(|(key, _)| self.is_upgraded(key)).count()
     }
 
-    /// The idle reservations for the missing tasks. While an upgrade is held, each version gets
-    /// those on which it has run.
+    /// Returns the idle reservations on which the missing tasks will be launched. While a rolling
+    /// update is held, each version prefers those on which it has run.
     pub(super) fn next_idle(&self) -> Vec<(Arc<str>, Arc<Agent>)> {
         let mut idle: Vec<_> = self.reservations.idle().collect();
         if self.is_held() {
-            idle.sort_by_key(|(key, _)| self.is_upgraded(key) == self.refill().is_some());
+            // `false` sorts first, so the reservations of the launching version lead.
+            let launches_new_version = self.refill_version().is_none();
+            idle.sort_by_key(|(key, _)| self.is_upgraded(key) != launches_new_version);
         }
         let next = idle.into_iter().take(self.missing);
         next.map(|(key, on)| (Arc::clone(key), Arc::clone(on)))
             .collect()
     }
 
-    /// Takes a reservation from the app. The caller must record its new owner in the same step.
+    /// Detaches a reservation from the app. The caller must record its new owner in the same step.
     pub fn detach(&mut self, name: &Arc<str>, cx: &mut Context<'_>) -> Option<Detached> {
         let is_idle = self.reservations.occupy(name);
         let reservation = self.reservations.all.remove(name)?;
@@ -271,13 +305,19 @@ impl Service {
         {
             self.set_deadline(task, cx.now, cx.shared);
         }
-        // A task that is still ending has not stopped its reservation yet.
+        // If a scale-down is still killing the task, the reservation is not marked as stopped yet.
         let is_stopping = self
             .task_on(name)
             .is_some_and(|task| task.kill == Some(KillCause::Scaled));
-        let stopped_at = reservation.rank().map(|Reverse(at)| at);
+        let stopped_at = if reservation.is_stopped {
+            Some(reservation.stopped_at)
+        } else if is_stopping {
+            Some(cx.now.wall)
+        } else {
+            None
+        };
         let past = Past {
-            stopped_at: stopped_at.or(is_stopping.then_some(cx.now.wall)),
+            stopped_at,
             sizes: reservation.sizes,
             has_volumes: reservation.has_run,
         };
@@ -288,14 +328,14 @@ impl Service {
         })
     }
 
-    /// The opposite of [`Self::detach`].
+    /// Attaches a reservation to the app. This is the opposite of [`Self::detach`].
     pub fn attach(&mut self, key: &Arc<str>, detached: Detached, cx: &mut Context<'_>) {
         let Detached {
             agent,
             is_confirmed,
             past,
         } = detached;
-        // Its last task may still be ending.
+        // The reservation's last task may still be stopping.
         let occupied = self.task_on(key).map(|task| Arc::clone(&task.agent));
         let reservation = Reservation {
             agent: occupied.clone().unwrap_or(agent),
@@ -317,19 +357,22 @@ impl Service {
         self.is_woken = true;
     }
 
-    /// An agent that was removed, for example for a maintenance, registers under a new id and still
-    /// has its volumes.
-    fn follow(&mut self, key: &Arc<str>, agent_id: &AgentId, cx: &mut Context<'_>) {
+    /// Moves a reservation to the new id of its agent. An agent that was removed, for example for
+    /// maintenance, registers under a new id and still has its volumes.
+    fn move_to_new_agent_id(&mut self, key: &Arc<str>, agent_id: &AgentId, cx: &mut Context<'_>) {
         if let Some(task) = self.task_on(key) {
-            // The master reports the task soon. One that is unreachable has ended with the old id.
+            // The master will soon report the state of a reachable task. An unreachable one is gone
+            // with the old agent id.
             if task.unreachable_since.is_none() {
                 return;
             }
             let message = "The task's agent has registered under a new id.";
             self.give_up(&task.id.clone(), TaskState::Gone, message, cx);
         }
-        let reservation = self.reservations.all.get_mut(key);
-        let Some((reservation, agent)) = reservation.zip(cx.shared.pool.agent(agent_id)) else {
+        let Some(reservation) = self.reservations.all.get_mut(key) else {
+            return;
+        };
+        let Some(agent) = cx.shared.pool.agent(agent_id) else {
             return;
         };
         let before = core::mem::replace(&mut reservation.agent, Arc::clone(agent));
@@ -342,14 +385,12 @@ impl Service {
     }
 
     /// Records that a task has started on a reservation, so its volumes exist.
-    pub(super) fn note_run(&mut self, key: &str, cx: &mut Context<'_>) {
-        if let Some(one) = self
-            .reservations
-            .all
-            .get_mut(key)
-            .filter(|one| !one.has_run)
+    pub(super) fn record_task_started(&mut self, key: &str, cx: &mut Context<'_>) {
+        if let Some(reservation) = self.reservations.all.get_mut(key)
+            && !reservation.has_run
         {
-            (one.is_confirmed, one.has_run) = (true, true);
+            reservation.is_confirmed = true;
+            reservation.has_run = true;
             self.store_reservation(key, cx);
         }
     }
@@ -357,22 +398,25 @@ impl Service {
     /// Whether enough of an idle reservation is offered to launch on it. The containers of a pod
     /// are freed before its executor, which has the volumes.
     pub(super) fn is_offered(&self, key: &str, on: &AgentId, needs: &Needs, pool: &Pool) -> bool {
-        match self.reservations.all[key].has_run {
-            true => pool.has_volumes(key, on, needs),
-            false => pool.offers_volume(key, on).is_some(),
+        if self.reservations.all[key].has_run {
+            pool.has_volumes(key, on, needs)
+        } else {
+            pool.offers_volume(key, on).is_some()
         }
     }
 
     /// Records that a reservation exists.
     fn confirm(&mut self, key: &str, cx: &mut Context<'_>) {
-        let reservation = self.reservations.all.get_mut(key);
-        if reservation.is_some_and(|one| !core::mem::replace(&mut one.is_confirmed, true)) {
+        if let Some(reservation) = self.reservations.all.get_mut(key)
+            && !reservation.is_confirmed
+        {
+            reservation.is_confirmed = true;
             self.store_reservation(key, cx);
         }
     }
 
-    /// Where the instances of an app with volumes are: its reservations, and the tasks that are
-    /// still ending on wiped ones.
+    /// Returns the agent of each instance of an app with volumes, for its constraints: one for each
+    /// reservation, and one for each task that is still stopping on a detached reservation.
     pub(super) fn resident_agents(&self) -> Vec<Arc<Agent>> {
         if !self.is_resident() {
             return Vec::new();
@@ -391,14 +435,15 @@ impl Service {
     pub(super) fn is_resident(&self) -> bool {
         self.active
             .as_ref()
-            .is_some_and(|one| one.app.is_resident())
+            .is_some_and(|definition| definition.app.is_resident())
     }
 
-    /// Call this after a task was removed.
+    /// Marks the reservation of a removed task as idle.
     pub(super) fn vacate_reservation(&mut self, task: &Task, cx: &mut Context<'_>) {
         let Some(key) = &task.reservation else { return };
         let Some(reservation) = self.reservations.all.get_mut(key) else {
-            // It has another owner, and is offered now that the task has ended.
+            // The reservation was detached. Request offers, so that its new owner sees it now that
+            // the task has stopped.
             cx.shared.sweep(cx.now);
             if self.is_resident()
                 && let Some(census) = self.tasks.census_mut()
@@ -409,26 +454,29 @@ impl Service {
         };
         reservation.is_stopped = task.kill == Some(KillCause::Scaled);
         reservation.stopped_at = cx.now.wall;
-        (self.reservations.idle).insert((reservation.rank(), Arc::clone(key)));
+        self.reservations
+            .idle
+            .insert((reservation.rank(), Arc::clone(key)));
         self.store_reservation(key, cx);
         self.await_confirmation(key, cx.now, cx.shared);
     }
 
-    /// Returns whether the reservation was never seen, so that its request counts as lost.
+    /// Handles the timeout of a requested reservation. Returns true if it never appeared, so that
+    /// the request counts as lost.
     pub fn on_reservation_timer(&mut self, key: &Arc<str>, cx: &mut Context<'_>) -> bool {
         let Some(reservation) = self
             .reservations
             .all
             .get(key)
-            .filter(|one| !one.is_confirmed)
+            .filter(|reservation| !reservation.is_confirmed)
         else {
             return false;
         };
-        // A reservation from a backup may have been used since, on an agent that is away now.
+        // A reservation from a backup may have been used since, on an agent that is now absent.
         let is_hidden =
             self.is_unverified(key) && cx.shared.pool.agent(&reservation.agent.id).is_none();
-        if !cx.shared.is_informed || is_hidden {
-            // No offer could show the reservation.
+        if !cx.shared.is_reconciled || is_hidden {
+            // No offer could have shown the reservation, so keep waiting.
             self.await_confirmation(key, cx.now, cx.shared);
             return false;
         }

@@ -1,4 +1,4 @@
-//! Explains in one sentence why an app is not as it is defined.
+//! Explains in one sentence why an app differs from its definition.
 
 use super::checks::describe;
 use super::drain::Balancers;
@@ -24,18 +24,23 @@ fn tasks(count: usize) -> String {
 }
 
 impl Service {
-    /// `None` if no task waits for its launch.
+    /// Describes the tasks that wait to be launched, and why they wait. Examines the offers of at
+    /// most `agents_max` agents. Returns `None` if no task is waiting.
     pub fn queue_entry(&self, now: Now, shared: &Shared, agents_max: usize) -> Option<QueueEntry> {
         let pool = &shared.pool;
         let queued = self.queued.as_ref()?;
         let census = self.tasks.census()?;
-        let definition = Arc::clone(self.refill().or(self.active.as_ref())?);
+        let definition = Arc::clone(self.refill_version().or(self.active.as_ref())?);
         let mut count = self.missing;
         if definition.app.every_agent {
             let agents = pool.agents().take(agents_max);
-            let current = agents.filter(|agent| !pool.may_be_former(&agent.id));
+            let current = agents.filter(|agent| !pool.may_be_previous_id(&agent.id));
             let empty = current.filter(|agent| census.admits(agent)).count();
-            count = count.max(empty).max(usize::from(census.total() == 0));
+            count = count.max(empty);
+            if census.total() == 0 {
+                // An app without any task is waiting, even if no suitable agent is known.
+                count = count.max(1);
+            }
         }
         if count == 0 {
             return None;
@@ -52,15 +57,15 @@ impl Service {
         } else if let Some((key, agent)) = self.reservations.idle().next() {
             let host = &agent.hostname;
             explanation.sentence = match census.matches(agent) {
-                true if self.is_cramped(key) => format!(
-                    "It waits for room on {host}, which has its persistent volume: move other \
-                     tasks away, or lower its resources."
+                true if self.lacks_capacity(key) => format!(
+                    "It waits for capacity on {host}, which has its persistent volume: move \
+                     other tasks away, or lower its resources."
                 ),
-                true if shared.hosts.is_silent(&agent.id) => format!(
+                true if shared.hosts.withholds_volume(&agent.id) => format!(
                     "It waits for {host}, which has its persistent volume. The agent is registered \
                      but does not offer the volume: `tepui agents` shows whether it is \
                      disconnected or drained. {}",
-                    self.ways_without(key)
+                    self.recovery_advice(key)
                 ),
                 true => format!("It waits for {host}, which has its persistent volume."),
                 false => format!(
@@ -81,11 +86,14 @@ impl Service {
         shared.secrets.why_waiting(self.secret_names())
     }
 
-    /// Unlike [`Service::why_delayed`], this is still true later, so it can be stored.
+    /// Explains a current backoff in the past tense. Unlike [`Service::why_delayed`], the sentence
+    /// stays true, so it can be stored.
     pub fn why_ended(&self, now: Now) -> Option<String> {
         let last = self.last_failure.as_deref()?;
-        let is_delayed = !self.delay_left(now).is_zero();
-        is_delayed.then(|| format!("Its tasks kept ending (last: {}).", summary(last)))
+        if self.delay_left(now).is_zero() {
+            return None;
+        }
+        Some(format!("Its tasks kept ending (last: {}).", summary(last)))
     }
 
     fn why_delayed(&self, left: Duration) -> String {
@@ -97,11 +105,12 @@ impl Service {
         }
     }
 
-    /// The failure after which the youngest task that does not serve yet was launched.
+    /// Returns the last failure if the newest task that is not ready yet was launched as a retry
+    /// after it.
     fn retried_failure(&self) -> Option<&Failure> {
         let failure = self.last_failure.as_deref()?;
         let active = self.active.as_ref()?;
-        let is_pending = |c: Class| (Condition::Staging..Condition::Serving).contains(&c.condition);
+        let is_pending = |c: Class| (Condition::Staging..Condition::Ready).contains(&c.condition);
         let (staged_at, _) = self.tasks.least_useful(is_pending)?.last()?;
         let waited = Duration::from_millis(u64::try_from(staged_at.0 - failure.at.0).ok()?);
         let is_retry = failure.version >= active.last_config_change_at
@@ -109,7 +118,8 @@ impl Service {
         is_retry.then_some(failure)
     }
 
-    /// What the app waits for apart from launches.
+    /// Summarises what the app's existing tasks are waiting for, such as checks, kills and load
+    /// balancers.
     pub fn why_unsettled(&self, balancers: &Balancers) -> Option<String> {
         let count = |condition| self.tasks.count(|class| class.condition == condition);
         let starting = count(Condition::Staging) + count(Condition::Starting);
@@ -125,11 +135,11 @@ impl Service {
             .least_useful(|c| c.condition == Condition::Running);
         let example = running.and_then(|members| self.tasks.get(&members.last()?.1));
         if let Some(task) = example {
-            add(count(Condition::Running), &why_not_serving(task));
+            add(count(Condition::Running), &why_not_ready(task));
         }
         add(count(Condition::Unreachable), "on an unreachable agent");
         add(count(Condition::Ending), "being killed");
-        let is_old = self.old();
+        let is_old = self.old_task_filter();
         let is_outdated = |class: Class| class.is_instance() && class.is_outdated;
         add(
             self.tasks.count(|c| c.is_instance() && is_old(c)),
@@ -139,7 +149,8 @@ impl Service {
             self.tasks.count(|c| is_outdated(c) && !is_old(c)),
             "outdated after a cancelled deployment (restart the app to replace them)",
         );
-        let mut ending = (self.tasks)
+        let mut ending = self
+            .tasks
             .least_useful(|c| c.condition == Condition::Ending)
             .into_iter()
             .flatten();
@@ -149,7 +160,10 @@ impl Service {
         if let Some(failure) = self.retried_failure() {
             parts.push(format!("the last attempt failed ({})", summary(failure)));
         }
-        (!parts.is_empty()).then(|| format!("{}.", parts.join("; ")))
+        if parts.is_empty() {
+            return None;
+        }
+        Some(format!("{}.", parts.join("; ")))
     }
 }
 
@@ -160,7 +174,8 @@ fn summary(failure: &Failure) -> String {
     }
 }
 
-fn why_not_serving(task: &Task) -> String {
+/// Describes why a running task is not ready, as the end of a sentence such as "2 tasks are ...".
+fn why_not_ready(task: &Task) -> String {
     let failing = task
         .health
         .iter()
@@ -173,9 +188,10 @@ fn why_not_serving(task: &Task) -> String {
     }
     let mut checks = task.definition.app.health_checks.iter().zip(&task.health);
     let Some((check, health)) = checks.find(|(_, health)| health.alive.is_none()) else {
-        return match task.is_ready {
-            true => "running, but not for long enough to replace old tasks".into(),
-            false => "running, but the readiness check has not passed yet".into(),
+        return if task.passed_readiness_check {
+            "running, but not for long enough to replace old tasks".into()
+        } else {
+            "running, but the readiness check has not passed yet".into()
         };
     };
     match health.last_failure_cause.as_deref() {

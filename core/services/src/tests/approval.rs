@@ -1,4 +1,4 @@
-//! No forced change spreads a version that was not approved.
+//! A forced change must not roll out a version that was not approved.
 
 use super::*;
 
@@ -43,7 +43,8 @@ fn control(bench: &mut Bench, control: Control) {
     bench.settle();
 }
 
-/// Three tasks of version 1, and one of version 2: a canary, or the first one of a paused upgrade.
+/// Three tasks of version 1, and one of version 2: a canary, or the first one of a paused rolling
+/// update.
 fn held(is_paused: bool) -> Bench {
     let mut bench = Bench::with(Config {
         min_uptime: Duration::ZERO,

@@ -53,7 +53,7 @@ fn framework_id() -> FrameworkId {
 }
 
 impl Bench {
-    /// Tasks have no trial, so that a replacement serves as soon as it runs.
+    /// Creates a bench without a minimum uptime, so that a replacement is ready as soon as it runs.
     pub fn new() -> Bench {
         Bench::with(Config {
             min_uptime: Duration::ZERO,
@@ -149,8 +149,8 @@ impl Bench {
         result
     }
 
-    /// The entries that are written again from the state are those that an export of the stored
-    /// ones has.
+    /// Checks that regenerating the entries from the state gives the same export as the stored
+    /// entries.
     fn check_export(&self) {
         // Some tests have many tasks, and one removes the definitions to which entries refer.
         let is_definition = |key: &String| key.starts_with(keys::DEFINITION);
@@ -307,7 +307,8 @@ impl Bench {
         self.event(&MasterEvent::Update { status });
     }
 
-    /// Answers the scheduler's questions about the states of agents. `None` is no answer.
+    /// Answers the scheduler's probes for the states of agents. A probe gets no answer if
+    /// `state_of` returns `None`.
     pub fn answer_agent_probes(&mut self, state_of: impl Fn(&AgentId) -> Option<TaskState>) {
         let is_question = |call: &mut Call| matches!(call, Call::Reconcile { .. });
         let questions: Vec<Call> = self.calls.extract_if(.., is_question).collect();
@@ -347,7 +348,7 @@ impl Bench {
         ids
     }
 
-    /// Waits for the drain, and ends the tasks that have received a signal.
+    /// Waits for the drain, and reports the tasks that have received a signal as killed.
     pub fn reap(&mut self) -> usize {
         self.wait(SECOND);
         let ids = core::mem::take(&mut self.signalled);
@@ -367,7 +368,7 @@ impl Bench {
         }
     }
 
-    /// Starts and ends tasks until nothing changes any more. All checks pass.
+    /// Starts and stops tasks until nothing changes any more. All checks pass.
     pub fn settle(&mut self) {
         for _ in 0..100 {
             let started = self.start().len();

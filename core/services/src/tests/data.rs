@@ -35,13 +35,13 @@ fn no_task_is_killed_for_a_size_that_its_agent_has_no_room_for() {
     let mut host = Host::with(&sized("/db", 100, 100));
     let tasks = host.bench.task_ids("/db");
     host.change(put(&sized("/db", 1001, 100)));
-    assert_eq!(host.bench.count("/db", Task::is_serving), 1);
+    assert_eq!(host.bench.count("/db", Task::is_ready), 1);
     assert!(
         host.bench
             .why("/db")
             .contains("another 901 MiB of memory on host")
     );
-    // The addition is reserved, and returned if the upgrade is undone before its next offer.
+    // The addition is reserved, and returned if the rolling update is undone before its next offer.
     let larger = put(&sized("/db", 900, 200));
     host.bench.try_change(larger, true).expect("forced");
     host.run(1);
@@ -76,7 +76,7 @@ fn a_return_leaves_a_grown_volume_as_it_is() {
     host.change(put(&broken));
     host.run(30);
     assert_eq!((host.reserved(), host.used()), ([1, 100, 300], volume));
-    assert_eq!(host.bench.count("/db", Task::is_serving), 1);
+    assert_eq!(host.bench.count("/db", Task::is_ready), 1);
     // The agent has 200 MiB left, and the next attempt needs no more than that.
     host.change(put(&sized("/db", 100, 450)));
     assert_eq!(host.reserved(), [1, 100, 450]);
@@ -85,7 +85,8 @@ fn a_return_leaves_a_grown_volume_as_it_is() {
 #[test]
 fn the_volume_of_a_canary_does_not_return_to_the_old_version() {
     let mut db = sized("/db", 100, 100);
-    (db.instances, db.rollout.canaries) = (2, 1);
+    db.instances = 2;
+    db.rollout.canaries = 1;
     let mut host = Host::with(&db);
     host.change(put(&with_cmd(&db, "two")));
     let tasks = host.bench.view("/db").tasks;
@@ -186,7 +187,8 @@ fn an_entry_that_an_earlier_release_has_left_is_skipped() {
 fn an_old_instance_that_starts_during_the_canaries_gets_its_addition_again() {
     let sizes = |mem| {
         let mut db = sized("/db", mem, 100);
-        (db.instances, db.rollout.canaries) = (2, 1);
+        db.instances = 2;
+        db.rollout.canaries = 1;
         db
     };
     let mut host = Host::with(&sizes(100));
@@ -273,7 +275,7 @@ fn a_size_that_was_never_granted_can_be_lowered() {
             .is_err()
     );
     host.change(put(&sized("/db", 100, 100)));
-    assert_eq!(host.bench.count("/db", Task::is_serving), 1);
+    assert_eq!(host.bench.count("/db", Task::is_ready), 1);
     assert_eq!((host.reserved(), host.used()), ([1, 100, 100], first));
 }
 

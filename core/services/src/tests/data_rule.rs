@@ -34,12 +34,12 @@ fn an_app_waits_for_a_host_that_was_marked_gone_and_starts_when_it_returns() {
     assert_eq!(warnings(&host), [(true, why)]);
     host.rejoin(0);
     host.run(2);
-    assert_eq!((host.serving("/db"), host.used()), (1, first));
+    assert_eq!((host.ready("/db"), host.used()), (1, first));
     assert_eq!((warnings(&host), host.deletions()), (vec![], vec![]));
 }
 
 #[test]
-fn without_keep_volumes_an_instance_starts_anew_and_its_volume_stays() {
+fn without_keep_volumes_an_instance_starts_empty_and_its_volume_stays() {
     let config = Config {
         keep_volumes: Duration::ZERO,
         ..config()
@@ -49,7 +49,7 @@ fn without_keep_volumes_an_instance_starts_anew_and_its_volume_stays() {
     host.add("other");
     host.lose(0, TaskState::GoneByOperator);
     host.run(3);
-    assert!(host.serving("/db") == 1 && host.used_key() != first);
+    assert!(host.ready("/db") == 1 && host.used_key() != first);
     host.bench.wait(10 * DAY);
     host.bench.fail_over();
     host.rejoin(0);
@@ -84,7 +84,7 @@ fn a_volume_that_is_replaced_while_its_host_is_away_does_not_expire() {
     let other = host.add("other");
     host.lose(0, TaskState::Unreachable);
     let second = host.restore("/db", &other);
-    assert_eq!((host.serving("/db"), host.used_key()), (1, second));
+    assert_eq!((host.ready("/db"), host.used_key()), (1, second));
     host.bench.wait(10 * DAY);
     host.machines[0].away = None;
     host.run(3);
@@ -103,7 +103,7 @@ fn only_a_volume_without_a_running_task_is_set_aside() {
     host.lose(0, TaskState::Unreachable);
     host.bench.request(request).expect("unreachable");
     host.run(3);
-    assert!(host.serving("/db") == 1 && host.used_key() != first);
+    assert!(host.ready("/db") == 1 && host.used_key() != first);
     assert_eq!(host.keys(VolumeState::Replaced), [first].into());
 }
 
@@ -142,7 +142,7 @@ fn a_volume_is_used_resized_and_wiped_after_a_teardown() {
     host.end_all_tasks();
     host.reconcile();
     host.run(3);
-    assert_eq!((host.serving("/db"), host.used()), (1, first.clone()));
+    assert_eq!((host.ready("/db"), host.used()), (1, first.clone()));
     host.change(put(&sized("/db", 200, 150)));
     assert_eq!((host.reserved(), host.used()), ([1, 200, 150], first));
     let id = path("/db");
@@ -169,7 +169,7 @@ fn the_volumes_of_another_scheduler_with_the_same_role_are_left_alone() {
     host.framework_id = "another";
     host.machines[0].total = other.machines[0].total.clone();
     host.change(scaled(1));
-    assert_eq!((host.serving("/db"), host.reserved()), (1, [2, 200, 200]));
+    assert_eq!((host.ready("/db"), host.reserved()), (1, [2, 200, 200]));
     assert_eq!(host.bench.services.strays(), []);
 }
 
@@ -192,16 +192,16 @@ fn an_app_never_starts_on_a_clone_of_its_host() {
     host.run(30);
     let mut agents = host.bench.launched.iter().map(|task| &task.agent_id);
     assert!(agents.all(|agent_id| agent_id.as_str() == "agent-0"));
-    assert_eq!((host.bench.launched.len(), host.serving("/db")), (4, 0));
+    assert_eq!((host.bench.launched.len(), host.ready("/db")), (4, 0));
 
-    // The copy is better than nothing, if the operator says so.
+    // The app may use the clone's copy if the operator requests that.
     let key = host.used_key();
     host.change(scaled(0));
     host.bench.request(Request::SetAside(key.clone())).unwrap();
     host.run(2);
     host.take_back(&key);
     host.change(scaled(1));
-    assert_eq!((host.serving("/db"), host.used_key()), (1, key));
+    assert_eq!((host.ready("/db"), host.used_key()), (1, key));
 }
 
 #[test]
@@ -282,7 +282,7 @@ fn a_host_with_another_address_does_not_succeed_one_that_was_marked_gone() {
     host.run(2);
     host.take_back(&key);
     host.change(scaled(1));
-    assert_eq!((host.serving("/db"), host.used_key()), (1, key));
+    assert_eq!((host.ready("/db"), host.used_key()), (1, key));
 }
 
 #[test]
@@ -326,7 +326,7 @@ fn a_clone_that_has_joined_after_mark_gone_does_not_succeed_the_returned_origina
 fn an_app_that_is_created_again_does_not_wait_for_the_host_of_its_former_volume() {
     let mut host = Host::with(&db());
     host.add("other");
-    // The replacement begins with a kill that the host no longer receives.
+    // The restart starts with a kill that the host no longer receives.
     host.bench.change(Change::Restart(path("/db")));
     host.bench
         .try_change(Change::DeleteApp(path("/db")), true)
@@ -334,5 +334,5 @@ fn an_app_that_is_created_again_does_not_wait_for_the_host_of_its_former_volume(
     host.bench.try_change(put(&db()), true).unwrap();
     host.lose(0, TaskState::Unreachable);
     host.run(10);
-    assert_eq!(host.serving("/db"), 1);
+    assert_eq!(host.ready("/db"), 1);
 }

@@ -134,7 +134,7 @@ fn a_task_that_stays_after_a_cancelled_upgrade_still_becomes_ready() {
     assert!(bench.request(cancel).is_ok());
     bench.wait(30 * SECOND);
     bench.answer_probes(200);
-    assert_eq!(bench.count("/web", Task::is_serving), 1);
+    assert_eq!(bench.count("/web", Task::is_ready), 1);
 }
 
 #[test]

@@ -256,8 +256,8 @@ impl Host {
         self.bench.events.iter().filter_map(deletion).collect()
     }
 
-    pub fn serving(&self, id: &str) -> usize {
-        self.bench.count(id, Task::is_serving)
+    pub fn ready(&self, id: &str) -> usize {
+        self.bench.count(id, Task::is_ready)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Tests of the whole scheduler, with a master that is only as clever as they need.
+//! Tests of the whole scheduler, with a minimal fake master.
 
 mod approval;
 mod autoscale;
@@ -10,20 +10,20 @@ mod drain;
 mod groups;
 mod health;
 mod hosts;
+mod min_uptime;
 mod pod_checks;
 mod pods;
 mod ports;
+mod proven;
 mod rescue;
 mod roles;
 mod rollout;
 mod secret_history;
 mod secret_rollback;
 mod secrets;
-mod served;
 mod stored;
 mod tasks;
 mod timeouts;
-mod trials;
 mod upgrades;
 mod uptime;
 mod validation;

@@ -22,7 +22,7 @@ fn an_instance_is_replaced_when_a_container_with_a_health_check_finishes() {
         bench.report(&sidecar, TaskState::Running);
         bench.report_health(&server, TaskState::Running, has_passed.then_some(true));
         bench.report(&server, TaskState::Finished);
-        assert_eq!(bench.count("/p", Task::is_serving), 0);
+        assert_eq!(bench.count("/p", Task::is_ready), 0);
         assert_eq!(bench.offer(), [], "the replacement is delayed");
         bench.fail_over();
         assert_eq!(bench.reap(), 1);

@@ -76,7 +76,7 @@ fn an_instance_is_one_group_that_runs_when_all_containers_do() {
         .collect();
     assert_eq!(asked, [a, b.clone()]);
     bench.report(&b, TaskState::Running);
-    assert_eq!(bench.count("/p", Task::is_serving), 1);
+    assert_eq!(bench.count("/p", Task::is_ready), 1);
     assert_eq!(bench.services.deployments(), []);
 }
 
@@ -121,7 +121,7 @@ fn a_container_may_finish_and_the_health_of_the_others_counts() {
     bench.report_health(&b, TaskState::Running, Some(false));
     assert_eq!(bench.view("/p").counts.unhealthy, 1);
     bench.report_health(&b, TaskState::Running, Some(true));
-    assert_eq!(bench.count("/p", Task::is_serving), 1);
+    assert_eq!(bench.count("/p", Task::is_ready), 1);
     bench.change(Change::DeleteApp(path("/p")));
     bench.wait(SECOND);
     assert_eq!(Vec::from_iter(&bench.signalled), [&b]);
@@ -145,7 +145,7 @@ fn an_upgrade_replaces_whole_instances_and_keeps_enough() {
         .for_each(|one| bench.report(&one.task_id, TaskState::Running));
     bench.settle();
     assert_eq!(
-        bench.count("/p", |task| task.is_serving() && !old.contains(&task.id)),
+        bench.count("/p", |task| task.is_ready() && !old.contains(&task.id)),
         2
     );
     assert_eq!(bench.services.deployments(), []);
@@ -189,7 +189,8 @@ fn the_executor_has_the_persistent_volume_and_returns_to_it() {
     for id in &ids {
         bench.report(id, TaskState::Running);
     }
-    // Neither the share of a container that is done, nor all but the volume, changes anything.
+    // Offers of a finished container's resources, or of everything but the volume, must change
+    // nothing.
     for (id, state) in ids.iter().zip([TaskState::Finished, TaskState::Killed]) {
         bench.report(id, state);
         let freed = bench.reserved.clone();

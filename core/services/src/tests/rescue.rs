@@ -27,16 +27,16 @@ fn volumes_that_are_newer_than_the_backup_are_kept_and_can_be_taken_back() {
     host.run(60);
     host.bench.wait(10 * DAY);
     host.run(2);
-    assert_eq!((host.on_disk(0).len(), host.serving("/old")), (2, 1));
+    assert_eq!((host.on_disk(0).len(), host.ready("/old")), (2, 1));
     let strays = host.bench.services.strays();
     assert!(strays.len() == 1 && strays[0].key == key && strays[0].is_disputed);
     let warning = host.bench.services.data_warnings().remove(0);
     assert!(warning.text.contains(&*key) && warning.text.contains("run its definition first"));
 
     host.change(put(&db("/new")));
-    assert_eq!((host.on_disk(0).len(), host.serving("/new")), (2, 0));
+    assert_eq!((host.on_disk(0).len(), host.ready("/new")), (2, 0));
     host.take_back(&key);
-    assert_eq!((host.serving("/new"), host.used_key()), (1, key));
+    assert_eq!((host.ready("/new"), host.used_key()), (1, key));
     assert_eq!(host.bench.services.data_warnings(), []);
 }
 
@@ -60,7 +60,7 @@ fn an_app_does_not_return_to_the_volume_that_it_has_left_after_the_backup() {
         assert!(host.bench.services.data_warnings()[0].is_critical);
         assert!(host.bench.why("/db").contains("until you choose its data"));
         host.take_back(&newer);
-        assert_eq!((host.serving("/db"), host.used_key()), (1, newer));
+        assert_eq!((host.ready("/db"), host.used_key()), (1, newer));
         assert_eq!((host.on_disk(0).len(), host.deletions()), (1, vec![]));
         assert_eq!(host.bench.services.data_warnings(), []);
     }
@@ -76,7 +76,7 @@ fn an_app_that_was_only_restarted_after_the_backup_starts_by_itself() {
     host.run(10);
     assert!(host.bench.why("/db").contains("masters were rescued"));
     host.run(30);
-    assert_eq!((host.serving("/db"), host.used()), (1, first));
+    assert_eq!((host.ready("/db"), host.used()), (1, first));
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn a_volume_that_was_taken_back_after_the_backup_does_not_expire() {
     let volumes = host.bench.services.volumes();
     assert_eq!(volumes[0].retention, Retention::Disputed);
     host.take_back(&key);
-    assert_eq!((host.serving("/db"), host.used_key()), (1, key));
+    assert_eq!((host.ready("/db"), host.used_key()), (1, key));
 }
 
 #[test]
@@ -106,10 +106,10 @@ fn an_unknown_volume_that_is_set_aside_no_longer_stops_its_app() {
     rescue(&mut host, &backup);
     host.change(put(&db("/db")));
     host.run(60);
-    assert_eq!(host.serving("/db"), 0);
+    assert_eq!(host.ready("/db"), 0);
     host.bench.request(Request::SetAside(key.clone())).unwrap();
     host.run(2);
-    assert!(host.serving("/db") == 1 && host.used_key() != key);
+    assert!(host.ready("/db") == 1 && host.used_key() != key);
     assert_eq!(host.on_disk(0).len(), 2);
 }
 
@@ -122,7 +122,7 @@ fn a_copy_of_the_older_volume_decides_nothing() {
     rescue(&mut host, &backup);
     host.run(60);
     host.restore("/db", &other);
-    assert_eq!(host.serving("/db"), 0);
+    assert_eq!(host.ready("/db"), 0);
     assert!(host.bench.why("/db").contains("until you choose its data"));
 }
 
@@ -150,12 +150,12 @@ fn the_deadline_of_an_upgrade_stands_still_during_the_search() {
     let backup = host.bench.entries.clone();
     rescue(&mut host, &backup);
     host.run(60);
-    assert_eq!(host.bench.view("/db").setback, None);
-    assert_eq!(host.serving("/db"), 1);
+    assert_eq!(host.bench.view("/db").failed_deployment, None);
+    assert_eq!(host.ready("/db"), 1);
 }
 
 #[test]
-fn mark_gone_does_not_start_an_app_anew_while_its_record_is_from_a_backup() {
+fn mark_gone_does_not_start_an_app_empty_while_its_record_is_from_a_backup() {
     let config = Config {
         keep_volumes: Duration::ZERO,
         ..hosts::config()
@@ -170,5 +170,5 @@ fn mark_gone_does_not_start_an_app_anew_while_its_record_is_from_a_backup() {
     host.run(100);
     host.rejoin(0);
     host.run(10);
-    assert_eq!((host.serving("/db"), host.used_key()), (1, key));
+    assert_eq!((host.ready("/db"), host.used_key()), (1, key));
 }

@@ -31,7 +31,7 @@ fn bench(new_groups_enforce_roles: bool) -> Bench {
     })
 }
 
-/// The roles of each update of the framework since the last look.
+/// The roles of each framework update since the last call.
 fn announced(bench: &mut Bench) -> Vec<Vec<Role>> {
     let roles = |call| match call {
         Call::UpdateFramework { framework, .. } => Some(framework.roles.clone()),

@@ -1,4 +1,4 @@
-//! Deadlines, returns, canaries and pauses.
+//! Deadlines, rollbacks, canaries and pauses.
 
 use super::*;
 use tepui_core::ids::TaskId;
@@ -17,7 +17,7 @@ fn guarded(canaries: u32) -> App {
     }
 }
 
-/// An app that serves, and the deployment of its second version.
+/// Returns a ready app, and the deployment of its second version.
 fn upgrading(web: &App) -> (Bench, DeploymentId) {
     let mut bench = Bench::new();
     bench.deploy(web);
@@ -28,11 +28,8 @@ fn upgrading(web: &App) -> (Bench, DeploymentId) {
 fn running(bench: &Bench, cmd: &str) -> Vec<TaskId> {
     let is_it = |task: &&Arc<Task>| task.definition.app.cmd.as_deref() == Some(cmd);
     let tasks = bench.view("/web").tasks;
-    let serving = tasks
-        .values()
-        .filter(is_it)
-        .filter(|task| task.is_serving());
-    serving.map(|task| task.id.clone()).collect()
+    let ready = tasks.values().filter(is_it).filter(|task| task.is_ready());
+    ready.map(|task| task.id.clone()).collect()
 }
 
 fn counts(bench: &Bench) -> [usize; 2] {
@@ -62,8 +59,11 @@ fn an_upgrade_without_progress_returns_and_keeps_the_old_tasks() {
         ("one".into(), old)
     );
     assert_eq!(bench.services.deployments(), []);
-    let setback = bench.view("/web").setback.expect("recorded");
-    assert!(setback.deployment == id && matches!(setback.outcome, Outcome::Reverted(_)));
+    let failed_deployment = bench.view("/web").failed_deployment.expect("recorded");
+    assert!(
+        failed_deployment.deployment == id
+            && matches!(failed_deployment.outcome, Outcome::Reverted(_))
+    );
     assert!(
         bench
             .why("/web")
@@ -74,16 +74,19 @@ fn an_upgrade_without_progress_returns_and_keeps_the_old_tasks() {
 }
 
 #[test]
-fn each_task_that_serves_begins_the_deadline_again() {
+fn each_task_that_becomes_ready_restarts_the_deadline() {
     let (mut bench, _) = upgrading(&guarded(0));
     for task in bench.offer() {
         bench.wait(MINUTE - SECOND);
         bench.report(&task.task_id, TaskState::Running);
     }
-    // Old tasks that take long to end are no failure either.
+    // Old tasks that are slow to stop do not fail the deployment either.
     bench.wait(2 * MINUTE);
     bench.settle();
-    assert_eq!((counts(&bench), bench.view("/web").setback), ([0, 3], None));
+    assert_eq!(
+        (counts(&bench), bench.view("/web").failed_deployment),
+        ([0, 3], None)
+    );
 }
 
 #[test]
@@ -94,7 +97,7 @@ fn a_first_deployment_fails_and_stays() {
     bench.wait(MINUTE);
     assert_eq!(bench.services.deployments(), []);
     assert_eq!(
-        bench.view("/web").setback.expect("set").outcome,
+        bench.view("/web").failed_deployment.expect("set").outcome,
         Outcome::Failed
     );
 }
@@ -155,7 +158,7 @@ fn canaries_are_promoted_by_health_and_fail_if_they_flap() {
 }
 
 #[test]
-fn a_canary_starts_beside_an_old_task_that_does_not_serve() {
+fn a_canary_starts_beside_an_old_task_that_is_not_ready() {
     let mut web = guarded(1);
     web.upgrade.maximum_over_capacity = Ratio::ZERO;
     web.health_checks = vec![HealthCheck {
@@ -201,7 +204,7 @@ fn a_pause_stops_replacements_and_the_deadline() {
         !bench
             .entries
             .keys()
-            .any(|key| key.starts_with(keys::BRAKES))
+            .any(|key| key.starts_with(keys::ROLLOUT_STATE))
     );
 }
 
@@ -277,7 +280,7 @@ fn a_deadline_before_the_first_health_check_is_refused() {
 }
 
 #[test]
-fn a_setback_names_the_last_failure_and_no_delay() {
+fn a_failed_deployment_names_the_last_failure_and_no_delay() {
     let (mut bench, _) = upgrading(&guarded(0));
     bench.wait(MINUTE - SECOND / 2);
     for task in bench.offer() {

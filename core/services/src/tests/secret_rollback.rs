@@ -10,7 +10,8 @@ fn web() -> App {
     let mut app = app("/web", 2);
     app.secrets.sources.insert("s".into(), "db".into());
     app.secrets.variables.insert("PASSWORD".into(), "s".into());
-    (app.labels).insert(SECRET_RESTART_LABEL.into(), "true".into());
+    app.labels
+        .insert(SECRET_RESTART_LABEL.into(), "true".into());
     app.rollout.deadline = Some(DEADLINE);
     app.rollout.auto_revert = true;
     app
@@ -22,7 +23,7 @@ fn store(bench: &mut Bench, version: u64, history: &[u64]) {
     bench.request(Request::Secrets(versions)).expect("accepted");
 }
 
-fn serving(app: &App) -> Bench {
+fn ready(app: &App) -> Bench {
     let mut bench = Bench::new();
     store(&mut bench, 1, &[]);
     bench.deploy(app);
@@ -48,7 +49,7 @@ fn next_pin(bench: &mut Bench) -> Option<String> {
 
 #[test]
 fn an_app_returns_to_the_value_that_worked_until_the_secret_is_corrected() {
-    let mut bench = serving(&web());
+    let mut bench = ready(&web());
     for (version, history) in [(2, &[1][..]), (3, &[1, 2])] {
         store(&mut bench, version, history);
         miss_deadline(&mut bench);
@@ -76,7 +77,7 @@ fn an_app_returns_to_the_value_that_worked_until_the_secret_is_corrected() {
 
 #[test]
 fn tasks_that_started_with_the_failed_value_are_replaced() {
-    let mut bench = serving(&web());
+    let mut bench = ready(&web());
     store(&mut bench, 2, &[1]);
     let started = bench.offer()[0].task_id.clone();
     bench.report(&started, TaskState::Running);
@@ -89,7 +90,7 @@ fn tasks_that_started_with_the_failed_value_are_replaced() {
 
 #[test]
 fn without_a_history_the_message_names_the_secret_and_claims_no_recovery() {
-    let mut bench = serving(&web());
+    let mut bench = ready(&web());
     store(&mut bench, 2, &[]);
     miss_deadline(&mut bench);
     let why = bench.why("/web");
@@ -100,7 +101,7 @@ fn without_a_history_the_message_names_the_secret_and_claims_no_recovery() {
 
 #[test]
 fn no_other_rollback_and_no_label_revives_an_old_value() {
-    let mut bench = serving(&web());
+    let mut bench = ready(&web());
     store(&mut bench, 2, &[1]);
     bench.change(Change::Rollback(
         bench.view("/web").deployment.expect("set"),
@@ -109,7 +110,7 @@ fn no_other_rollback_and_no_label_revives_an_old_value() {
 
     let mut manual = web();
     manual.labels = [(format!("{SECRET_VERSION_LABEL}db"), "1".into())].into();
-    let mut bench = serving(&manual);
+    let mut bench = ready(&manual);
     store(&mut bench, 2, &[1]);
     bench.change(put(&with_cmd(&manual, "two")));
     miss_deadline(&mut bench);
@@ -120,7 +121,7 @@ fn no_other_rollback_and_no_label_revives_an_old_value() {
 #[test]
 fn a_restart_that_succeeds_or_a_deletion_ends_the_pin() {
     for is_deleted in [true, false] {
-        let mut bench = serving(&web());
+        let mut bench = ready(&web());
         store(&mut bench, 2, &[1]);
         miss_deadline(&mut bench);
         if is_deleted {
@@ -137,7 +138,7 @@ fn a_restart_that_succeeds_or_a_deletion_ends_the_pin() {
 
 #[test]
 fn the_good_definition_ends_the_warning_about_a_rollback() {
-    let mut bench = serving(&web());
+    let mut bench = ready(&web());
     bench.change(put(&with_cmd(&web(), "two")));
     miss_deadline(&mut bench);
     assert!(bench.why("/web").contains("has returned"));

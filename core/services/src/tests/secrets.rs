@@ -7,7 +7,8 @@ fn user(id: &str, restarts: bool) -> App {
     let mut app = app(id, 2);
     app.secrets.sources.insert("s".into(), "/db".into());
     app.secrets.variables.insert("PASSWORD".into(), "s".into());
-    (app.labels).insert(SECRET_RESTART_LABEL.into(), restarts.to_string());
+    app.labels
+        .insert(SECRET_RESTART_LABEL.into(), restarts.to_string());
     app
 }
 

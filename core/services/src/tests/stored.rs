@@ -15,7 +15,7 @@ fn the_schema_only_grows() {
     service::trace(&mut tracer);
     tracer.trace::<BTreeSet<String>>(CALLBACKS);
     tracer.trace::<()>(keys::BALANCER);
-    tracer.trace::<deployments::Brakes>(keys::BRAKES);
+    tracer.trace::<deployments::RolloutState>(keys::ROLLOUT_STATE);
     scheduler::trace(&mut tracer);
     tracer.trace::<BTreeMap<Role, bool>>(keys::ROLES);
     scheduler::trace_records(&mut tracer);

@@ -1,4 +1,4 @@
-//! Upgrades and tasks that take too long.
+//! Rolling updates and tasks that take too long.
 
 use super::*;
 

@@ -9,7 +9,8 @@ fn strategy(minimum: u32, over: u32) -> UpgradeStrategy {
     }
 }
 
-/// Returns the fewest serving tasks and the most tasks during an upgrade.
+/// Returns the lowest number of ready tasks and the highest number of tasks during a rolling
+/// update.
 fn extremes(before: u32, after: u32, upgrade: UpgradeStrategy, fails_over: bool) -> (usize, usize) {
     let mut bench = Bench::new();
     bench.deploy(&app("/web", before));
@@ -21,12 +22,12 @@ fn extremes(before: u32, after: u32, upgrade: UpgradeStrategy, fails_over: bool)
     let mut fewest = usize::MAX;
     let mut most = 0;
     for _ in 0..30 {
-        fewest = fewest.min(bench.count("/web", Task::is_serving));
+        fewest = fewest.min(bench.count("/web", Task::is_ready));
         let launched = bench.offer();
         most = most.max(bench.view("/web").tasks.len());
         for task in launched {
             bench.report(&task.task_id, TaskState::Running);
-            fewest = fewest.min(bench.count("/web", Task::is_serving));
+            fewest = fewest.min(bench.count("/web", Task::is_ready));
         }
         if fails_over {
             bench.fail_over();
@@ -147,7 +148,7 @@ fn an_app_on_every_agent_follows_the_cluster_and_is_upgraded_in_place() {
     bench.agents = 6;
     bench.settle();
     assert_eq!(bench.view("/logs").counts.running, 4);
-    // A version that fits nowhere costs one task, also after a failover.
+    // A version that fits nowhere costs one task, even after a failover.
     let huge = App {
         cpus: tepui_core::resources::Scalar::from_units(1000),
         ..one.clone()
@@ -243,7 +244,8 @@ fn a_task_that_breaks_cluster_is_replaced_in_the_rack_of_the_others() {
     let old = bench.task_ids("/web");
     // The tasks of the restart choose another rack, and the rollback makes all tasks current.
     let restart = bench.change(Change::Restart(path("/web")));
-    (bench.first_agent, bench.agents) = (1, 2);
+    bench.first_agent = 1;
+    bench.agents = 2;
     assert_eq!(bench.offer().len(), 4);
     bench.change(Change::Rollback(restart.id.clone()));
     assert_eq!(bench.count("/web", |task| task.is_misplaced), 4);
@@ -281,7 +283,9 @@ fn a_forced_change_keeps_the_new_tasks_of_the_upgrade_that_it_continues() {
         enforce_role: None,
     };
     let mode = Mode::Put;
-    (bench.try_change(Change::Group { group, mode }, true)).expect("forced");
+    bench
+        .try_change(Change::Group { group, mode }, true)
+        .expect("forced");
     assert_eq!(bench.count("/shop/api", |task| task.kill.is_some()), 0);
 }
 

@@ -37,8 +37,8 @@ fn upgrading(web: &App) -> Bench {
 }
 
 fn is_reverted(bench: &Bench) -> bool {
-    let setback = bench.view("/web").setback;
-    setback.is_some_and(|last| matches!(last.outcome, Outcome::Reverted(_)))
+    let failed_deployment = bench.view("/web").failed_deployment;
+    failed_deployment.is_some_and(|last| matches!(last.outcome, Outcome::Reverted(_)))
 }
 
 #[test]
@@ -70,12 +70,12 @@ fn the_uptime_begins_when_the_checks_pass_and_extends_the_deadline() {
     assert_eq!(bench.count("/web", |task| task.kill.is_some()), 0);
     bench.wait(SECOND);
     assert_eq!(bench.reap(), 2);
-    assert_eq!(bench.view("/web").setback, None);
+    assert_eq!(bench.view("/web").failed_deployment, None);
     assert_eq!(bench.services.deployments(), []);
 }
 
 #[test]
-fn three_crashes_of_tasks_that_served_fail_a_deployment() {
+fn three_crashes_of_ready_tasks_fail_a_deployment() {
     let mut bench = upgrading(&checked(600));
     // The other task never starts, so the deployment does not end.
     let mut task_id = bench.offer()[0].task_id.clone();
@@ -90,8 +90,11 @@ fn three_crashes_of_tasks_that_served_fail_a_deployment() {
     bench.wait(6 * SECOND);
     assert!(!is_reverted(&bench));
     bench.report(&task_id, TaskState::Failed);
-    let setback = bench.view("/web").setback.expect("it has failed");
-    assert!(setback.why.contains("3 new tasks crashed"), "{setback:?}");
+    let failed_deployment = bench.view("/web").failed_deployment.expect("it has failed");
+    assert!(
+        failed_deployment.why.contains("3 new tasks crashed"),
+        "{failed_deployment:?}"
+    );
 }
 
 #[test]

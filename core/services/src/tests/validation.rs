@@ -1,4 +1,4 @@
-//! Each rule names its place.
+//! Each validation error has the path of its field.
 
 use super::*;
 use tepui_core::resources::{Role, Scalar};
@@ -74,10 +74,12 @@ fn what_linux_cannot_pass_to_a_program_is_refused() {
     let cases: &[Case] = &[
         ("/cmd", |a| a.cmd = Some(text(131_072))),
         ("/args(1)", |a| {
-            (a.cmd, a.args) = (None, vec![text(1), text(131_072)]);
+            a.cmd = None;
+            a.args = vec![text(1), text(131_072)];
         }),
         ("/args", |a| {
-            (a.cmd, a.args) = (None, vec![String::new(); 250_000]);
+            a.cmd = None;
+            a.args = vec![String::new(); 250_000];
         }),
         ("/env/AB", |a| a.env = [("AB".into(), text(131_069))].into()),
         ("/labels", |a| {

@@ -28,7 +28,7 @@ fn tasks_return_to_their_volumes() {
     bench.reserved = away;
     bench.settle();
     bench.change(put(&with_cmd(&resident("/db", 3), "two")));
-    assert_eq!(bench.count("/db", Task::is_serving), 2);
+    assert_eq!(bench.count("/db", Task::is_ready), 2);
     bench.settle();
     assert_eq!(bench.services.deployments(), []);
     assert_eq!((bench.launched.len(), volumes(&bench)), (7, 3));
@@ -85,7 +85,8 @@ fn a_volume_follows_the_new_id_of_its_agent() {
         let first = Arc::clone(&bench.launched[0]);
         bench.report(&first.task_id, last_state);
         let new_id = AgentId::new("agent-3").expect("valid");
-        (bench.first_agent, bench.agents) = (3, 4);
+        bench.first_agent = 3;
+        bench.agents = 4;
         for _ in 0..2 {
             bench.reserved = [(new_id.clone(), first.resources.reserved())].into();
             bench.settle();

@@ -1,4 +1,4 @@
-//! The constraints of one application or job, and where its instances are.
+//! The constraints of one app or job, and where its instances are.
 
 use super::Constraint;
 use super::rule::{Condition, Rule};
@@ -19,7 +19,7 @@ pub struct Census {
 }
 
 impl Census {
-    /// A census without instances. No agent satisfies a constraint that is invalid.
+    /// Creates a census without instances. No agent satisfies an invalid constraint.
     #[must_use]
     pub fn new(constraints: &[Constraint]) -> Census {
         Census {
@@ -40,8 +40,8 @@ impl Census {
         self.add_as(agent, false);
     }
 
-    /// Counts an instance that may be misplaced. A misplaced one uses its place until it has ended,
-    /// but `CLUSTER` ignores it: its successor would otherwise be allowed beside it.
+    /// Counts an instance that may be misplaced. A misplaced instance occupies its place until it
+    /// has stopped, but `CLUSTER` ignores it, or its replacement would be allowed beside it.
     pub fn add_as(&mut self, agent: &Agent, is_misplaced: bool) {
         *self.by_agent.entry(agent.id.clone()).or_default() += 1;
         self.total += 1;
@@ -53,7 +53,7 @@ impl Census {
         rules.filter(move |rule| !(is_misplaced && matches!(rule.condition, Condition::Together)))
     }
 
-    /// The reverse of [`Self::add`], with the same description. Does nothing if the agent has no
+    /// Undoes [`Self::add`], given the same agent description. Does nothing if the agent has no
     /// instance.
     pub fn remove(&mut self, agent: &Agent) {
         self.remove_as(agent, false);
@@ -69,7 +69,8 @@ impl Census {
             self.by_agent.remove(&agent.id);
         }
         self.total -= 1;
-        (self.counting(is_misplaced)).for_each(|rule| rule.remove(agent));
+        self.counting(is_misplaced)
+            .for_each(|rule| rule.remove(agent));
     }
 
     /// The number of instances.
@@ -105,7 +106,7 @@ impl Census {
     }
 
     /// The number of instances in the agent's groups, summed over all `GROUP_BY` constraints. To
-    /// keep groups even, start where it is lowest and kill where it is highest.
+    /// keep groups balanced, launch where this is lowest and kill where it is highest.
     #[must_use]
     pub fn crowding(&self, agent: &Agent) -> u32 {
         self.spreading().map(|rule| rule.count(agent)).sum()
@@ -135,7 +136,8 @@ impl Census {
         rule.map(|rule| rule.constraint.field.as_str())
     }
 
-    /// Divides the instances, with `more` new ones, among the values that `agents` have.
+    /// Divides the existing instances and `more` new ones among the `GROUP_BY` values that `agents`
+    /// have.
     pub(crate) fn shares<'a>(
         &self,
         more: usize,
@@ -164,8 +166,8 @@ impl Census {
     }
 }
 
-/// How many instances each group may have, for each `GROUP_BY` constraint of a census. A group
-/// may fill its share at once, so a group without room does not stop the others.
+/// How many instances each group may have, for each `GROUP_BY` constraint of a census. A group may
+/// fill its share immediately, so a full group does not block the others.
 pub(crate) struct Shares(Vec<Share>);
 
 struct Share {
@@ -183,7 +185,8 @@ impl Shares {
         })
     }
 
-    /// Call this before the instance is added to the census.
+    /// Charges a new instance to the shares of its groups. Call this before it is added to the
+    /// census.
     pub(crate) fn take(&mut self, census: &Census, agent: &Agent) {
         for (share, rule) in self.0.iter_mut().zip(census.spreading()) {
             if rule.count(agent) as usize == share.each {

@@ -1,4 +1,4 @@
-//! Marathon's and Chronos' constraints on the agents of an application or a job.
+//! Marathon's and Chronos' constraints on the agents of an app or a job.
 //!
 //! All constraints must hold for the same agent. An agent that lacks the field satisfies only
 //! `UNLIKE`.
@@ -34,8 +34,8 @@ pub enum Operator {
     Unique,
     /// All instances on the given value, or on one value of the scheduler's choice.
     Cluster,
-    /// The same number of instances on each value, as far as the agents have room. The parameter
-    /// is the number of values to expect. See [`crate::GROUP_PATIENCE`].
+    /// The same number of instances on each value, as far as the agents have capacity. The
+    /// parameter is the number of values to expect. See [`crate::GROUP_BY_TIMEOUT`].
     GroupBy,
     /// The whole value matches a regular expression.
     Like,
@@ -52,10 +52,10 @@ pub enum Operator {
 /// Why a constraint is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ConstraintError {
-    /// The list has another length than 2 or 3.
+    /// The list does not have 2 or 3 items.
     #[error("Each constraint must have either 2 or 3 fields")]
     Parts,
-    /// The field is the empty text.
+    /// The field is empty.
     #[error("The field of a constraint must not be empty: use hostname or an agent's attribute")]
     Field,
     /// The operator does not exist.
@@ -64,7 +64,7 @@ pub enum ConstraintError {
          UNLIKE, MAX_PER, IS, EQUALS, but is '{0}'"
     )]
     Operator(String),
-    /// The operator has no parameter.
+    /// The operator takes no parameter, but one was given.
     #[error("{0} takes no value: remove the third field")]
     Unused(Operator),
     /// The operator needs a parameter.
@@ -145,11 +145,15 @@ impl Constraint {
         })
     }
 
-    /// About how many bytes the compiled pattern has; 0 without one. The time of [`Self::validate`]
-    /// is proportional to it, so limit the sum over a request first.
+    /// The approximate size of the compiled pattern in bytes; 0 without one. [`Self::validate`]
+    /// takes time proportional to it, so limit the sum over a request first.
     #[must_use]
     pub fn cost(&self) -> usize {
-        let pattern = self.value.as_deref().filter(|_| self.is_pattern());
+        let pattern = if self.is_pattern() {
+            self.value.as_deref()
+        } else {
+            None
+        };
         pattern.map_or(0, rule::pattern_cost)
     }
 

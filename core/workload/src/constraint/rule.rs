@@ -13,25 +13,28 @@ use tepui_core::resources::Scalar;
 /// The largest size of a compiled pattern, in bytes. A list of a thousand host names fits.
 const PATTERN_BYTES_MAX: usize = 1 << 20;
 
-/// A short pattern must not be expensive, as `(.{30}){30}` is.
+/// Returns the limit on a pattern's compiled size. It depends on the pattern's length, so that a
+/// short pattern such as `(.{30}){30}` cannot be expensive.
 fn size_limit(text: &str) -> usize {
     ((16 << 10) + 100 * text.len()).min(PATTERN_BYTES_MAX)
 }
 
-/// About the compiled size of a pattern. Only counted repetitions let it outgrow its text.
+/// Estimates the compiled size of a pattern. Only counted repetitions make it much larger than its
+/// source.
 pub(super) fn pattern_cost(text: &str) -> usize {
-    match text.contains('{') {
-        true => size_limit(text),
-        false => (1 << 10) + 64 * text.len(),
+    if text.contains('{') {
+        size_limit(text)
+    } else {
+        (1 << 10) + 64 * text.len()
     }
 }
 
 /// What a constraint requires of a field's value. Schedulers and the planner share it.
 #[derive(Clone, Debug)]
 pub enum Condition {
-    /// The text as it was written, and as agents write it if it is a number.
+    /// Equals the string as written, or its canonical form if it is a number.
     Equals(Arc<str>, Option<Arc<str>>),
-    /// The expression is anchored at both ends.
+    /// Matches a regular expression that is anchored at both ends.
     Like(Regex),
     /// The opposite of [`Condition::Like`].
     Unlike(Regex),
@@ -59,7 +62,7 @@ impl Condition {
             Ok(count) if count > 0 => Ok(count),
             _ => Err(ConstraintError::Number(operator, text.to_string())),
         };
-        // Forms send an empty third field in place of none.
+        // Web forms send an empty third field instead of omitting it.
         let value = constraint.value.as_deref().filter(|text| !text.is_empty());
         match (operator, value) {
             (Operator::Unique, None) => Ok(Condition::AtMost(1)),
@@ -104,7 +107,7 @@ fn pattern(text: &str) -> Result<Regex, ConstraintError> {
         let mut builder = RegexBuilder::new(expression);
         let built = builder.unicode(false).size_limit(size_limit(text)).build();
         built.map_err(|error| {
-            // The lines before the last one repeat the expression.
+            // Keep only the last line of the error. The others repeat the expression.
             let report = error.to_string();
             let reason = report.lines().last().unwrap_or_default();
             ConstraintError::Pattern(text.to_string(), reason.replace("error: ", ""))
@@ -121,11 +124,12 @@ fn pattern(text: &str) -> Result<Regex, ConstraintError> {
 pub(super) struct Rule {
     pub(super) constraint: Constraint,
     pub(super) condition: Condition,
-    /// Empty for conditions that do not depend on other instances. No count is zero.
+    /// The number of instances for each value; never zero. Empty for conditions that do not depend
+    /// on other instances.
     pub(super) counts: BTreeMap<String, u32>,
 }
 
-/// Without the condition, which follows from the constraint.
+/// Omits the condition, which is compiled again from the constraint.
 impl Serialize for Rule {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         (&self.constraint, &self.counts).serialize(serializer)

@@ -16,7 +16,7 @@ pub struct HealthCheck {
     pub grace_period: Duration,
     /// The time between two checks.
     pub interval: Duration,
-    /// A check that takes longer has failed.
+    /// A check fails if it takes longer than this.
     pub timeout: Duration,
     /// The agent kills the task after this many failures in a row. Zero means never.
     pub consecutive_failures: u32,
@@ -53,7 +53,7 @@ pub enum CheckPort {
     Number(u16),
 }
 
-/// What the agent saw when it last ran [`crate::TaskSpec::check`].
+/// The result of the agent's last run of [`crate::TaskSpec::check`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CheckResult {
     /// The status of the response.

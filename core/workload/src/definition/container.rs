@@ -12,9 +12,9 @@ pub struct Container {
     pub kind: ContainerKind,
     /// The name of a Docker image. [`ContainerKind::Docker`] requires one.
     pub image: Option<String>,
-    /// Whether the registry is asked even if the agent has the image.
+    /// Whether to query the registry even if the agent has the image.
     pub force_pull: bool,
-    /// Only for [`ContainerKind::Docker`].
+    /// Whether the container is privileged. Only for [`ContainerKind::Docker`].
     pub privileged: bool,
     /// Options of `docker run`, without their dashes. Keys may repeat. Only for
     /// [`ContainerKind::Docker`].
@@ -39,11 +39,11 @@ pub enum ContainerKind {
 pub struct LinuxInfo {
     /// The name of one of the agent's seccomp profiles.
     pub seccomp_profile: Option<String>,
-    /// Whether no system call is filtered. Not with a profile.
+    /// Whether seccomp filtering is disabled. Cannot be combined with a profile.
     pub unconfined: bool,
     /// Whether the container uses the agent's IPC namespace. `None` for the agent's default.
     pub shares_ipc: Option<bool>,
-    /// The size of its own `/dev/shm`.
+    /// The size of the container's own `/dev/shm`, in MiB.
     pub shm_mib: Option<u32>,
 }
 
@@ -52,7 +52,7 @@ pub struct LinuxInfo {
 pub struct Volume {
     /// Where the task finds it. For a persistent volume, this is one name in the sandbox.
     pub container_path: String,
-    /// Persistent volumes are always writable.
+    /// Whether the mount is read-only. Persistent volumes are always writable.
     pub read_only: bool,
     /// What is mounted.
     pub source: VolumeSource,
@@ -70,9 +70,9 @@ pub enum VolumeSource {
 /// The disk space of a persistent volume.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PersistentVolume {
-    /// In MiB, above 0. A [`DiskKind::Mount`] disk is used as a whole and may be larger.
+    /// The size in MiB, above 0. A [`DiskKind::Mount`] disk is used as a whole and may be larger.
     pub size_mib: u64,
-    /// The kind of disk that it lies on.
+    /// The kind of disk that the volume is created on.
     pub disk: DiskKind,
     /// The largest [`DiskKind::Mount`] disk that may be used, in MiB.
     pub size_max_mib: Option<u64>,
@@ -86,7 +86,7 @@ pub enum DiskKind {
     Root,
     /// Another disk, which is shared with other volumes.
     Path,
-    /// Another disk, which one volume uses alone.
+    /// A separate disk that is dedicated to one volume.
     Mount,
 }
 

@@ -24,7 +24,8 @@ pub struct Fetch {
 }
 
 impl Fetch {
-    /// An entry of the older field `uris`: it is extracted if its name is that of an archive.
+    /// Converts an entry of the older `uris` field. The file is extracted if its name is that of an
+    /// archive.
     #[must_use]
     pub fn of_uri(uri: &str) -> Fetch {
         // Signed URLs have a query after the name. A path of the host may contain `?` and `#`.

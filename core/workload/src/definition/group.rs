@@ -16,11 +16,11 @@ use tepui_mesos_v1::protobuf;
 /// The scalar resources of one task or executor.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskAmounts {
-    /// In cpus.
+    /// The number of CPUs.
     pub cpus: Scalar,
-    /// In MiB.
+    /// An amount in MiB.
     pub mem: Scalar,
-    /// In MiB.
+    /// An amount in MiB.
     pub disk: Scalar,
     /// Whole GPUs.
     pub gpus: u32,
@@ -40,26 +40,28 @@ pub struct SharedDirectory {
 /// One task of a group.
 #[derive(Clone, Debug, PartialEq)]
 pub struct GroupMember {
-    /// It must differ from those of all other tasks.
+    /// The task's id, which must be unique.
     pub task_id: TaskId,
-    /// Its network must be the group's, and its ports the next ones of the group's ports.
+    /// The task. Its network must be the group's, and its ports must be the next ones in the
+    /// group's list.
     pub spec: TaskSpec,
-    /// Its part of the placement.
+    /// The task's share of the placement's resources.
     pub amounts: TaskAmounts,
-    /// What it mounts of the executor's directories.
+    /// The executor's directories that the task mounts.
     pub directories: Vec<SharedDirectory>,
 }
 
 /// Everything about a group of tasks except its placement.
 #[derive(Clone, Debug, PartialEq)]
 pub struct GroupSpec {
-    /// The executor receives the ports, the persistent volumes, and what the members leave.
+    /// The executor's id. The executor receives the ports, the persistent volumes, and the
+    /// resources that the members do not use.
     pub executor_id: ExecutorId,
     /// The networks that all members share.
     pub network: Network,
     /// Whether limits hold only for the sum of all members.
     pub shares_limits: bool,
-    /// At least one.
+    /// The tasks of the group; at least one.
     pub members: Vec<GroupMember>,
 }
 

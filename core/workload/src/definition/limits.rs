@@ -3,21 +3,21 @@
 use serde::{Deserialize, Serialize};
 use tepui_core::resources::Scalar;
 
-/// The most that a task may use of one resource.
+/// The limit on a task's use of one resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Limit {
-    /// All that the host has free.
+    /// The task may use whatever the host has free.
     Unlimited,
-    /// It must not be less than the task's resource.
+    /// A fixed limit, which must not be less than the task's requested amount.
     AtMost(Scalar),
 }
 
-/// Where a limit is missing, the agent's flags decide.
+/// A task's CPU and memory limits. Where one is missing, the agent's flags decide.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResourceLimits {
-    /// In cpus.
+    /// The CPU limit, in CPUs.
     pub cpus: Option<Limit>,
-    /// In MiB.
+    /// The memory limit, in MiB.
     pub mem: Option<Limit>,
 }
 

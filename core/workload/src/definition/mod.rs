@@ -1,4 +1,4 @@
-//! What a task consists of, in terms that applications and jobs share.
+//! What a task consists of, in terms that apps and jobs share.
 
 mod check;
 mod container;

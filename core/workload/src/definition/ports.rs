@@ -27,8 +27,8 @@ pub struct Port {
     pub name: Option<String>,
     /// For load balancers and other tools.
     pub labels: BTreeMap<String, String>,
-    /// Those of several named networks in which the port is served; empty for all. A host port
-    /// leads to the first of them.
+    /// The named networks in which the port is available; empty means all. A host port is mapped to
+    /// the first of them.
     #[serde(default)]
     pub networks: Vec<String>,
 }
@@ -57,7 +57,7 @@ impl Protocol {
         }
     }
 
-    /// The text that Marathon's API uses.
+    /// The protocol's name in Marathon's API.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -132,13 +132,16 @@ pub fn port_variables(ports: &[Port], host_ports: &[u16]) -> Vec<(String, String
     variables
 }
 
-/// Converts a name to a part of a variable's name: upper case, with `_` for other characters than
-/// letters and digits.
+/// Converts a name for use in an environment variable's name: upper case, with `_` for everything
+/// but letters and digits.
 #[must_use]
 pub fn variable_name(name: &str) -> String {
-    let convert = |letter: char| match letter.is_ascii_alphanumeric() {
-        true => letter.to_ascii_uppercase(),
-        false => '_',
+    let convert = |letter: char| {
+        if letter.is_ascii_alphanumeric() {
+            letter.to_ascii_uppercase()
+        } else {
+            '_'
+        }
     };
     name.chars().map(convert).collect()
 }

@@ -1,4 +1,4 @@
-//! The secrets that a definition names. Schedulers never have their values.
+//! The secrets that a definition refers to. Schedulers never see their values.
 
 use super::{Container, ContainerKind};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use tepui_core::access::check_secret_name;
 
-/// The most secrets of one definition.
+/// The maximum number of secrets in one definition.
 const SOURCES_MAX: usize = 100;
 
 /// How an app or a job uses secrets. As in Marathon, the definition gives each secret an alias, by
@@ -18,7 +18,7 @@ const SOURCES_MAX: usize = 100;
 pub struct Secrets {
     /// For each alias, the secret's name in the cluster. A leading `/` has no meaning.
     pub sources: BTreeMap<String, String>,
-    /// The alias for each variable.
+    /// The alias of the secret for each environment variable.
     pub variables: BTreeMap<String, String>,
     /// The path in the container and the alias of each file.
     pub files: Vec<(String, String)>,
@@ -33,7 +33,7 @@ impl Secrets {
         *self == Secrets::default()
     }
 
-    /// The name in the cluster, without a leading `/`.
+    /// Returns the cluster-wide name of the secret with this alias, without a leading `/`.
     #[must_use]
     pub fn name_of(&self, alias: &str) -> Option<&str> {
         let source = self.sources.get(alias)?;
@@ -44,12 +44,16 @@ impl Secrets {
     #[must_use]
     pub fn names(&self) -> BTreeSet<&str> {
         let files = self.files.iter().map(|(_, alias)| alias);
-        let aliases = (self.variables.values().chain(files)).chain(&self.pull_config);
+        let aliases = self
+            .variables
+            .values()
+            .chain(files)
+            .chain(&self.pull_config);
         aliases.filter_map(|alias| self.name_of(alias)).collect()
     }
 
-    /// Each rule that is broken, with its path in an app's JSON. The texts that Marathon also has
-    /// are Marathon's.
+    /// Returns each validation error, with its path in an app's JSON. Errors that Marathon also
+    /// reports use its messages.
     #[must_use]
     pub fn problems(&self, container: Option<&Container>) -> Vec<(String, String)> {
         let mut problems = Vec::new();
@@ -99,7 +103,7 @@ impl Secrets {
     }
 }
 
-/// The secrets that the masters have, with their versions. A new leader begins without this list.
+/// The secrets that the masters have, with their versions. A new leader starts without this list.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecretVersions {
     current: Option<Arc<BTreeMap<String, u64>>>,
@@ -108,7 +112,8 @@ pub struct SecretVersions {
 }
 
 impl SecretVersions {
-    /// Each value of a secret must have a higher version than all values before it.
+    /// Creates the list. Each new value of a secret must have a higher version than all earlier
+    /// ones.
     #[must_use]
     pub fn new(versions: BTreeMap<String, u64>) -> SecretVersions {
         SecretVersions {
@@ -144,7 +149,8 @@ impl SecretVersions {
         self.current.is_some()
     }
 
-    /// `None` if the secret is missing, or the list has not arrived.
+    /// Returns a secret's current version; `None` if the secret is missing, or the list has not
+    /// arrived.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<u64> {
         self.current.as_ref()?.get(name).copied()

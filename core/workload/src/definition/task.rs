@@ -19,27 +19,27 @@ pub const ARGUMENT_BYTES_MAX: usize = 128 * 1024 - 1;
 /// Everything about one task except its id and its placement.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct TaskSpec {
-    /// For display. DNS names are built from it if there is no [`Self::discovery`].
+    /// The display name. DNS names are built from it if there is no [`Self::discovery`].
     pub name: String,
     /// What runs, with its user and its complete environment. See [`command`].
     pub command: CommandInfo,
     /// Files for the sandbox.
     pub fetch: Vec<Fetch>,
-    /// `None` runs the command on the host's files.
+    /// The container. `None` runs the command on the host's file system.
     pub container: Option<Container>,
-    /// Only for a task that Docker Engine does not run.
+    /// Linux isolation settings. Not supported for tasks that Docker Engine runs.
     pub linux: LinuxInfo,
     /// Whether the command has a terminal. Only for a task that Docker Engine does not run.
     pub tty: bool,
     /// The networks that the task joins.
     pub network: Network,
-    /// The placement must have been made for [`Port::needed`] of these.
+    /// The task's ports. The placement must have been made for [`Port::needed`] of these.
     pub ports: Vec<Port>,
     /// A check that the agent runs.
     pub health_check: Option<HealthCheck>,
     /// Publishes the task's name and ports for DNS and load balancers.
     pub discovery: Option<Discovery>,
-    /// For operators and tools.
+    /// Labels for operators and tools.
     pub labels: Vec<Label>,
     /// The time between SIGTERM and SIGKILL; the agent's default if absent.
     pub kill_grace: Option<Duration>,
@@ -50,31 +50,32 @@ pub struct TaskSpec {
     pub executor: Option<ExecutorId>,
     /// Opaque data for a custom executor.
     pub data: Vec<u8>,
-    /// Its variables replace those of the command. Files need a container.
+    /// The task's secrets. Their variables override those of the command. Secret files require a
+    /// container.
     pub secrets: Secrets,
-    /// A check whose result is only reported. Its grace period and its failures do not count.
+    /// A check whose result is only reported. Its grace period and its failure limit are ignored.
     #[serde(default)]
     pub check: Option<HealthCheck>,
-    /// How much it may use beyond its resources.
+    /// How much the task may use beyond its resources.
     #[serde(default)]
     pub limits: ResourceLimits,
 }
 
-/// How a task is found.
+/// A task's information for service discovery.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Discovery {
-    /// For an application, its path in reverse with dots: `/shop/web` is `web.shop`.
+    /// For an app, its path in reverse with dots: `/shop/web` is `web.shop`.
     pub name: String,
 }
 
-/// The command for a line for the shell or a list of arguments. With an image, the arguments are
-/// those of its entry point, and without both, the image's own command runs.
+/// Builds the command from a shell line or a list of arguments. With an image, the arguments go to
+/// its entry point. With neither a line nor arguments, the image's own command runs.
 #[must_use]
 pub fn command(line: Option<&str>, arguments: &[String], has_image: bool) -> CommandInfo {
     if let Some(line) = line {
         return CommandInfo::shell(line);
     }
-    let program = arguments.first().filter(|_| !has_image);
+    let program = if has_image { None } else { arguments.first() };
     CommandInfo {
         value: program.cloned().unwrap_or_default(),
         arguments: arguments.to_vec(),
@@ -96,7 +97,9 @@ impl TaskSpec {
         adjust: impl FnOnce(&mut v1::TaskInfo),
     ) -> Arc<TaskInfo> {
         let secret = &self.secrets.variables;
-        (self.command.environment).retain(|(name, _)| !secret.contains_key(name));
+        self.command
+            .environment
+            .retain(|(name, _)| !secret.contains_key(name));
         let mut message = messages::task(&self, &task_id, placement);
         adjust(&mut message);
         let executor = self.executor.as_ref().zip(message.executor.as_deref()).map(

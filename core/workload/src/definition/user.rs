@@ -1,4 +1,4 @@
-//! The user of tasks whose app or job names none.
+//! The user for tasks whose app or job specifies none.
 
 use super::TaskSpec;
 use alloc::string::String;
@@ -8,7 +8,7 @@ use tepui_core::model::CommandInfo;
 /// Who runs a task that has neither a user nor an image.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DefaultUser {
-    /// The framework's user. The masters keep the one of its first subscription.
+    /// The framework's user. The masters keep the user from its first subscription.
     #[default]
     Framework,
     /// The framework's user, or this one if that is root and the agent refuses root.
@@ -30,7 +30,10 @@ impl DefaultUser {
     /// Adds the user to `spec`, unless that has one.
     pub fn apply(&self, spec: &mut TaskSpec) {
         // An image has its own users, and its own default.
-        let has_image = (spec.container.as_ref()).is_some_and(|own| own.image.is_some());
+        let has_image = spec
+            .container
+            .as_ref()
+            .is_some_and(|own| own.image.is_some());
         if has_image || spec.command.user.is_some() {
             return;
         }
@@ -38,7 +41,8 @@ impl DefaultUser {
             DefaultUser::Framework => {}
             DefaultUser::InsteadOfRoot(name) => {
                 let variable = (CommandInfo::USER_INSTEAD_OF_ROOT.into(), name.clone());
-                // The definition's own variable comes later, and so it counts.
+                // Insert it first, so that a variable of the same name in the definition overrides
+                // it.
                 spec.command.environment.insert(0, variable);
             }
             DefaultUser::Named(name) => spec.command.user = Some(name.clone()),

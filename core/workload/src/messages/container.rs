@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use tepui_mesos_v1::v1::container_info::{DockerInfo, MesosInfo, Type, docker_info};
 use tepui_mesos_v1::v1::{self, network_info::PortMapping};
 
-/// `None` if the task needs no container.
+/// Builds the container message of a task; `None` if the task needs no container.
 pub(super) fn container(spec: &TaskSpec, host_ports: &[u16]) -> Option<Box<v1::ContainerInfo>> {
     let plain = Container {
         kind: ContainerKind::Mesos,
@@ -107,9 +107,12 @@ fn linux(own: &LinuxInfo) -> Option<Box<v1::LinuxInfo>> {
     };
     Some(Box::new(v1::LinuxInfo {
         seccomp: (own.unconfined || own.seccomp_profile.is_some()).then_some(seccomp),
-        ipc_mode: own.shares_ipc.map(|shares| match shares {
-            true => v1::linux_info::IpcMode::ShareParent,
-            false => v1::linux_info::IpcMode::Private,
+        ipc_mode: own.shares_ipc.map(|shares| {
+            if shares {
+                v1::linux_info::IpcMode::ShareParent
+            } else {
+                v1::linux_info::IpcMode::Private
+            }
         }),
         shm_size: own.shm_mib,
         ..Default::default()
@@ -129,14 +132,18 @@ fn image(container: &Container) -> Option<Box<MesosInfo>> {
     Some(Box::new(MesosInfo { image }))
 }
 
-/// The mappings of the network with this index. A port of the host can lead to one address only.
+/// Returns the port mappings of the network with this index. A host port can be mapped to only one
+/// address.
 fn mappings(spec: &TaskSpec, host_ports: &[u16], network: usize) -> Vec<PortMapping> {
     let mut out = Vec::new();
     let ports = &spec.ports;
     for (port, host) in ports.iter().zip(Port::assigned(ports, host_ports)) {
-        let Some(host) = host.filter(|_| port.network_index(&spec.network) == network) else {
+        let Some(host) = host else {
             continue;
         };
+        if port.network_index(&spec.network) != network {
+            continue;
+        }
         out.extend(protocols(port.protocol).iter().map(|name| PortMapping {
             host_port: Some(host.into()),
             container_port: Some(port.inside(Some(host)).into()),
@@ -146,7 +153,7 @@ fn mappings(spec: &TaskSpec, host_ports: &[u16], network: usize) -> Vec<PortMapp
     out
 }
 
-/// Mesos' messages have one protocol per entry.
+/// Returns the protocols of a port separately, because Mesos' messages have one protocol per entry.
 pub(super) fn protocols(protocol: Protocol) -> &'static [&'static str] {
     match protocol {
         Protocol::Tcp => &["tcp"],

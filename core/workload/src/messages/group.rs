@@ -9,7 +9,8 @@ use tepui_core::ids::ExecutorId;
 use tepui_core::resources::Resources;
 use tepui_mesos_v1::v1::{self, volume::source};
 
-/// `around` has the network and the ports of the whole group.
+/// Builds the executor of a task group. `around` contains the network and the ports of the whole
+/// group.
 pub(crate) fn group_executor(
     id: &ExecutorId,
     around: &TaskSpec,
@@ -30,7 +31,7 @@ pub(crate) fn group_executor(
     }
 }
 
-/// Turns the message of a task of its own into that of a member.
+/// Converts the message of a standalone task into that of a group member.
 pub(crate) fn nest(task: &mut v1::TaskInfo, directories: &[SharedDirectory], shares_limits: bool) {
     let container = task.container.get_or_insert_default();
     container.r#type = Some(v1::container_info::Type::Mesos);
@@ -54,6 +55,6 @@ pub(crate) fn nest(task: &mut v1::TaskInfo, directories: &[SharedDirectory], sha
     });
     container.volumes.extend(mounted);
     // A volume that lies within another one must be mounted after it.
-    let depth = |one: &v1::Volume| one.container_path.as_ref().map(String::len);
+    let depth = |volume: &v1::Volume| volume.container_path.as_ref().map(String::len);
     container.volumes.sort_by_key(depth);
 }

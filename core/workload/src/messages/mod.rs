@@ -39,9 +39,18 @@ pub fn ip_addresses(status: &TaskStatus) -> Vec<String> {
 pub fn check_result(status: &TaskStatus) -> Option<Option<CheckResult>> {
     let message = protobuf::decode::<v1::TaskStatus>(&status.verbatim).ok()?;
     let seen = message.check_status?;
-    let http = (seen.http.as_ref()).and_then(|own| own.status_code.map(CheckResult::Http));
-    let tcp = (seen.tcp.as_ref()).and_then(|own| own.succeeded.map(CheckResult::Tcp));
-    let command = (seen.command.as_ref()).and_then(|own| own.exit_code.map(CheckResult::Command));
+    let http = seen
+        .http
+        .as_ref()
+        .and_then(|own| own.status_code.map(CheckResult::Http));
+    let tcp = seen
+        .tcp
+        .as_ref()
+        .and_then(|own| own.succeeded.map(CheckResult::Tcp));
+    let command = seen
+        .command
+        .as_ref()
+        .and_then(|own| own.exit_code.map(CheckResult::Command));
     Some(http.or(tcp).or(command))
 }
 
@@ -51,8 +60,8 @@ pub fn with_roles(info: &FrameworkInfo, roles: &[Role]) -> FrameworkInfo {
     let mut out = info.clone();
     out.roles.extend_from_slice(roles);
     if !info.verbatim.is_empty() {
-        // Protobuf joins the lists of two messages that follow each other. The first one is not
-        // decoded, because a recording has a placeholder for it.
+        // Protobuf concatenates the lists of two consecutive messages. The first message is not
+        // decoded, because a recording contains only a placeholder for it.
         let more = protobuf::encode(&v1::FrameworkInfo {
             roles: roles.iter().map(|role| role.as_str().into()).collect(),
             ..Default::default()
@@ -79,16 +88,17 @@ fn pairs<'a, T: AsRef<str> + 'a>(pairs: impl Iterator<Item = (&'a T, &'a T)>) ->
     pairs.map(pair).collect()
 }
 
-/// An empty list is left out.
+/// Wraps labels in their message, or returns `None` for an empty list.
 fn labels(labels: Vec<v1::Label>) -> Option<v1::Labels> {
     (!labels.is_empty()).then_some(v1::Labels { labels })
 }
 
 fn volume(container_path: &str, read_only: bool) -> v1::Volume {
     v1::Volume {
-        mode: Some(match read_only {
-            true => v1::volume::Mode::Ro,
-            false => v1::volume::Mode::Rw,
+        mode: Some(if read_only {
+            v1::volume::Mode::Ro
+        } else {
+            v1::volume::Mode::Rw
         }),
         container_path: text(container_path),
         ..Default::default()

@@ -15,7 +15,8 @@ fn reference(secrets: &Secrets, alias: &str) -> Option<v1::Secret> {
     })
 }
 
-/// Health checks need none, because they inherit the variables of their container.
+/// Adds the secret variables to a command. Health checks need none, because they inherit their
+/// container's variables.
 pub(super) fn add_variables(secrets: &Secrets, command: &mut v1::CommandInfo) {
     for (name, alias) in &secrets.variables {
         let variables = &mut command.environment.get_or_insert_default().variables;

@@ -64,8 +64,15 @@ pub(crate) fn task(spec: &TaskSpec, task_id: &TaskId, placement: &Placement) -> 
         command,
         container,
         health_check: check.map(|check| health_check(check, spec, host_ports)),
-        check: (spec.check.as_ref()).map(|check| reported_check(check, spec, host_ports)),
-        limits: spec.limits.named().map(limit).collect(),
+        check: spec
+            .check
+            .as_ref()
+            .map(|check| reported_check(check, spec, host_ports)),
+        limits: spec
+            .limits
+            .named()
+            .map(|(name, value)| limit(name, value))
+            .collect(),
         kill_policy: spec.kill_grace.map(|grace| v1::KillPolicy {
             grace_period: Some(duration(grace)),
         }),
@@ -76,7 +83,7 @@ pub(crate) fn task(spec: &TaskSpec, task_id: &TaskId, placement: &Placement) -> 
     }
 }
 
-fn limit((name, limit): (&str, Limit)) -> (String, v1::value::Scalar) {
+fn limit(name: &str, limit: Limit) -> (String, v1::value::Scalar) {
     let value = Some(match limit {
         Limit::Unlimited => f64::INFINITY,
         Limit::AtMost(amount) => amount.to_f64(),
@@ -164,7 +171,7 @@ fn health_check(check: &HealthCheck, spec: &TaskSpec, host_ports: &[u16]) -> Box
     out
 }
 
-/// Mesos' check is its health check without a verdict, without TLS and without IPv6.
+/// Builds a Mesos `check`, which is like a health check but has no verdict, no TLS and no IPv6.
 fn reported_check(check: &HealthCheck, spec: &TaskSpec, host_ports: &[u16]) -> Box<v1::CheckInfo> {
     let same = *health_check(check, spec, host_ports);
     Box::new(v1::CheckInfo {
@@ -187,8 +194,8 @@ fn reported_check(check: &HealthCheck, spec: &TaskSpec, host_ports: &[u16]) -> B
     })
 }
 
-/// The agent checks from within the task's network, so the container's own port counts there. An
-/// index without a port gives 0, and the check fails.
+/// Returns the port that a check connects to. The agent checks from within the task's network, so
+/// this is the container's own port. An index without a port gives 0, and the check fails.
 fn checked_port(port: CheckPort, spec: &TaskSpec, host_ports: &[u16]) -> u16 {
     let index = match port {
         CheckPort::Number(number) => return number,

@@ -1,5 +1,5 @@
-//! Compares tasks with those that the release f8ef5294 wrote. Running tasks keep such bytes in the
-//! records of their agents.
+//! Compares tasks with those that the release f8ef5294 wrote. Agents keep such bytes in their
+//! records of running tasks.
 
 use crate::pool::tests::volumes::{add_mount, resident};
 use crate::pool::tests::{needs, offer, place, pool};

@@ -11,8 +11,8 @@ use tepui_core::ids::AgentId;
 use tepui_core::model::Offer;
 use tepui_core::time::{Now, Time};
 
-/// Agents that are removed while the scheduler is disconnected are never reported. At this number,
-/// the half whose offers are oldest is dropped.
+/// The limit on known agents, at which the half with the oldest offers is dropped. It is needed
+/// because agents that are removed while the scheduler is disconnected are never reported.
 const AGENTS_MAX: usize = 200_000;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -30,23 +30,24 @@ pub(super) struct Agents {
     /// The latest agent with each host name and port.
     #[serde(default)]
     by_address: BTreeMap<(String, u16), AgentId>,
-    /// The agents that were forgotten for a later one at their address. If one still sends offers,
-    /// the two share that address, and both stay.
+    /// The agents that were dropped because a newer agent has their address. If one still sends
+    /// offers, the two share that address, and both are kept.
     #[serde(default)]
     succeeded: BTreeSet<AgentId>,
 }
 
 impl Agents {
-    /// Forgets the former id of a host that has returned as a new agent. The master reports a
-    /// removal only to the frameworks that have tasks there.
-    fn forget_former(&mut self, agent: &Agent) {
+    /// Drops the previous id of a host that has returned as a new agent. The master reports a
+    /// removal only to the frameworks that have tasks on that agent.
+    fn forget_previous_id(&mut self, agent: &Agent) {
         if self.by_address.len().max(self.succeeded.len()) >= AGENTS_MAX {
             self.by_address.clear();
             self.succeeded.clear();
         }
         let address = (agent.hostname.clone(), agent.port);
         if self.succeeded.contains(&agent.id) {
-            // A dead agent is offered until its timeout, so either one may be the former id.
+            // A dead agent is offered until its timeout, so either of the two may be the previous
+            // id.
             self.succeeded
                 .extend(self.by_address.get(&address).cloned());
             return;
@@ -59,7 +60,7 @@ impl Agents {
         }
     }
 
-    pub(super) fn may_be_former(&self, agent_id: &AgentId) -> bool {
+    pub(super) fn may_be_previous_id(&self, agent_id: &AgentId) -> bool {
         self.succeeded.contains(agent_id)
     }
 
@@ -74,14 +75,15 @@ impl Agents {
             let known = Arc::clone(&seen.agent);
             let is_first_offer = seen.last.is_none();
             if is_first_offer {
-                // It was only remembered, so its address is not recorded yet.
-                self.forget_former(&known);
+                // The agent was only known from a stored instance, so its address is not recorded
+                // yet.
+                self.forget_previous_id(&known);
             }
             return known;
         }
         let agent = Arc::new(agent);
         self.seen.remove(&agent.id);
-        self.forget_former(&agent);
+        self.forget_previous_id(&agent);
         self.remember(&agent);
         self.new.push(Arc::clone(&agent));
         agent
@@ -105,7 +107,11 @@ impl Agents {
     }
 
     pub(super) fn forget_unless_offered(&mut self, agent_id: &AgentId) {
-        if (self.seen.get(agent_id)).is_some_and(|seen| seen.last.is_none()) {
+        if self
+            .seen
+            .get(agent_id)
+            .is_some_and(|seen| seen.last.is_none())
+        {
             self.forget(agent_id);
         }
     }

@@ -1,7 +1,7 @@
 //! Records and explains why work did not fit.
 //!
 //! Waiting work stores only counters. The details are computed on request from each agent's last
-//! offer, so the memory needed does not grow with the product of applications and agents.
+//! offer, so the memory needed does not grow with the product of apps and agents.
 
 use super::supply::Supply;
 use super::{Demand, Placement, Pool};
@@ -22,7 +22,7 @@ const EXAMINED_PER_STEP_MAX: usize = 200_000;
 const LISTED_MAX: usize = 100;
 
 /// Everything that decides whether an offer suits some work.
-struct Judge<'a> {
+struct OfferTest<'a> {
     demand: &'a Demand<'a>,
     shape: Shape,
     census: &'a Census,
@@ -30,9 +30,14 @@ struct Judge<'a> {
     now: Wall,
 }
 
-impl<'a> Judge<'a> {
-    fn new(now: Now, demand: &'a Demand<'a>, census: &'a Census, waiting: &Waiting) -> Judge<'a> {
-        Judge {
+impl<'a> OfferTest<'a> {
+    fn new(
+        now: Now,
+        demand: &'a Demand<'a>,
+        census: &'a Census,
+        waiting: &Waiting,
+    ) -> OfferTest<'a> {
+        OfferTest {
             shape: demand.needs.shape(),
             is_uneven: waiting.uneven_since.is_some(),
             now: now.wall,
@@ -46,7 +51,8 @@ impl<'a> Judge<'a> {
         if let Some(reason) = (self.demand.exclude)(&supply.agent) {
             reasons.add(reason);
         }
-        // An offer that has room was left unused because its group has its share.
+        // An offer with enough resources was left unused because its `GROUP_BY` group already has
+        // its share.
         if !self.census.admits(&supply.agent) || (self.is_uneven && reasons.is_empty()) {
             reasons.add(Reason::UnfulfilledConstraint);
         }
@@ -72,13 +78,14 @@ impl Pool {
         }
         let lots = self.lots.all();
         waiting.count_unused(lots.len() - used.len(), now.wall);
-        let judge = Judge::new(now, demand, census, waiting);
+        let test = OfferTest::new(now, demand, census, waiting);
         let budget = EXAMINED_PER_STEP_MAX - self.examined;
         for (index, lot) in lots.iter().enumerate().take(budget) {
             self.examined += 1;
             if !used.contains(&index) {
-                // Without a reason of its own, the offer conflicts with the new instances.
-                let reason = judge.reasons(&lot.supply).iter().next();
+                // If no other reason applies, the offer conflicts with the instances that were just
+                // placed.
+                let reason = test.reasons(&lot.supply).iter().next();
                 waiting.count_reason(reason.unwrap_or(Reason::UnfulfilledConstraint));
             }
         }
@@ -95,7 +102,7 @@ impl Pool {
         waiting: &Waiting,
         agents_max: usize,
     ) -> Explanation {
-        let judge = Judge::new(now, demand, census, waiting);
+        let test = OfferTest::new(now, demand, census, waiting);
         let mut findings = Findings::new(demand.needs, self.interest.is_subscribed());
         let mut tally = Tally::default();
         let mut offers = Vec::new();
@@ -105,10 +112,16 @@ impl Pool {
                 findings.add_silent();
                 continue;
             };
-            let reasons = judge.reasons(supply);
+            let reasons = test.reasons(supply);
             tally.add(reasons.iter().next());
             findings.add(reasons, supply.capacity(), || {
-                let uneven = || census.groupings().next().filter(|_| judge.is_uneven);
+                let uneven = || {
+                    if test.is_uneven {
+                        census.groupings().next()
+                    } else {
+                        None
+                    }
+                };
                 let constraint = census.violated(&supply.agent).or_else(uneven);
                 constraint.map(ToString::to_string)
             });

@@ -11,8 +11,8 @@ use tepui_core::message::scheduler::Call;
 use tepui_core::model::Filters;
 use tepui_core::time::Time;
 
-/// Each `REVIVE` takes the offers of all agents from other frameworks for a moment. So the time
-/// between two of them grows with the cluster.
+/// The base interval between two `REVIVE` calls. Each briefly takes the offers of all agents from
+/// other frameworks, so the interval grows with the cluster.
 const REVIVE_GAP: Duration = Duration::from_millis(5);
 const REVIVE_GAP_PER_AGENT: Duration = Duration::from_micros(10);
 const REFUSE_MIN: Duration = Duration::from_secs(5);
@@ -21,7 +21,7 @@ const REFUSE_MAX: Duration = Duration::from_secs(120);
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Interest {
     is_subscribed: bool,
-    /// `None` after a subscription, whose roles may or may not be suppressed.
+    /// Whether offers are suppressed. `None` after a subscription, when that is unknown.
     is_suppressed: Option<bool>,
     /// Whether a `REVIVE` is needed as soon as the gap allows it.
     is_woken: bool,
@@ -51,7 +51,8 @@ impl Interest {
         self.wake_at = Some(self.wake_at.map_or(at, |earlier| earlier.min(at)));
     }
 
-    /// The longer work has waited, the less often the same resources are offered for it.
+    /// Returns the filter for declined offers. The longer work has waited, the less often the same
+    /// resources are offered again.
     pub(super) fn filters(&self, now: Time) -> Filters {
         Filters {
             refuse: now.since(self.revived_at).clamp(REFUSE_MIN, REFUSE_MAX),
@@ -65,7 +66,8 @@ impl Interest {
         }
         let roles = Vec::new();
         if !wants_offers {
-            (self.is_woken, self.wake_at) = (false, None);
+            self.is_woken = false;
+            self.wake_at = None;
             let was_suppressed = self.is_suppressed.replace(true) == Some(true);
             return (!was_suppressed).then_some(Call::Suppress { roles });
         }
@@ -76,7 +78,8 @@ impl Interest {
         }
         let agents = u32::try_from(agents).unwrap_or(u32::MAX);
         self.gap_end = now + REVIVE_GAP + REVIVE_GAP_PER_AGENT * agents;
-        (self.is_woken, self.is_suppressed) = (false, Some(false));
+        self.is_woken = false;
+        self.is_suppressed = Some(false);
         self.revived_at = now;
         Some(Call::Revive { roles })
     }
@@ -84,6 +87,6 @@ impl Interest {
     pub(super) fn deadline(&self) -> Option<Time> {
         let woken = self.is_woken.then_some(self.gap_end);
         let next = woken.into_iter().chain(self.wake_at).min();
-        next.filter(|_| self.is_subscribed)
+        if self.is_subscribed { next } else { None }
     }
 }

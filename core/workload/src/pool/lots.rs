@@ -15,7 +15,7 @@ use tepui_core::placement::{Capacity, Free, GPUS_MAX, Measure, Policy, Rank, Sha
 use tepui_core::resources::{Resources, Role};
 use tepui_core::rng::Rng;
 
-/// How many shapes that fit nowhere are remembered.
+/// How many task sizes that fit nowhere are cached.
 const OVERSIZED_MAX: usize = 16;
 
 /// The offers of one agent to one role, which one `ACCEPT` can use together.
@@ -27,8 +27,9 @@ pub(super) struct Lot {
     key: Key,
 }
 
-/// The order of lots: the least room first, so that large agents stay free for large tasks. Agents
-/// with free GPUs come last, because their GPUs are of no use once their cpus are taken.
+/// The sort key of lots: the least free capacity first, so that large agents stay free for large
+/// tasks. Agents with free GPUs come last, because their GPUs are useless once their CPUs are
+/// taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Key {
     has_gpus: bool,
@@ -51,7 +52,7 @@ pub(super) struct Lots {
     lots: Vec<Lot>,
     by_agent: BTreeMap<(AgentId, Role), usize>,
     order: BTreeSet<Key>,
-    /// Shapes that fit into no lot. Larger ones need no search.
+    /// Task sizes that fit into no lot. Larger tasks need no search.
     oversized: Vec<Shape>,
 }
 
@@ -63,7 +64,7 @@ impl Lots {
         if let Some(&index) = self.by_agent.get(&name) {
             let lot = &mut self.lots[index];
             lot.offer_ids.push(offer.id.clone());
-            // If the sum is too large to represent, the further offer is returned unused.
+            // If the sum overflows, the additional offer is declined unused.
             if let Ok(sum) = lot.supply.left().checked_add(&offer.resources) {
                 self.set_left(index, sum);
             }
@@ -110,7 +111,11 @@ impl Lots {
     }
 
     /// The lots after `after` that have the amounts of `shape`, in order.
-    pub(super) fn with_room(&self, shape: &Shape, after: Option<Key>) -> impl Iterator<Item = Key> {
+    pub(super) fn with_capacity(
+        &self,
+        shape: &Shape,
+        after: Option<Key>,
+    ) -> impl Iterator<Item = Key> {
         let least = Capacity {
             cpu_milli: shape.cpu_milli,
             memory_mib: shape.memory_mib,
@@ -123,7 +128,7 @@ impl Lots {
     }
 
     /// Whether any lot has the amounts of `shape`.
-    pub(super) fn has_room(&mut self, shape: &Shape) -> bool {
+    pub(super) fn has_capacity(&mut self, shape: &Shape) -> bool {
         let is_within = |small: &Shape| {
             small.cpu_milli <= shape.cpu_milli
                 && small.memory_mib <= shape.memory_mib
@@ -134,14 +139,14 @@ impl Lots {
         if self.oversized.iter().any(is_within) {
             return false;
         }
-        let has_room = self.with_room(shape, None).next().is_some();
-        if !has_room {
+        let has_capacity = self.with_capacity(shape, None).next().is_some();
+        if !has_capacity {
             if self.oversized.len() == OVERSIZED_MAX {
                 self.oversized.remove(0);
             }
             self.oversized.push(*shape);
         }
-        has_room
+        has_capacity
     }
 
     pub(super) fn take(&mut self, index: usize, needs: &Needs, rng: &mut Rng) -> Option<Placement> {

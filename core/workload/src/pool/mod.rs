@@ -37,11 +37,12 @@ use tepui_core::scheduler::Event;
 use tepui_core::time::{Now, Time};
 use tepui_core::wire;
 
-/// How long tasks wait for the groups of `GROUP_BY` that have less than their share. Afterwards
-/// they go to the smallest group with room, so a full or missing group never stops an application.
-pub const GROUP_PATIENCE: Duration = Duration::from_secs(3);
+/// How long tasks wait for offers in the `GROUP_BY` groups that have less than their share. After
+/// that they go to the smallest group with capacity, so a full or missing group never blocks an
+/// app.
+pub const GROUP_BY_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A step launches no more after this many bytes of tasks. An `ACCEPT` above 64 MiB would break the
+/// A step stops launching after this many bytes of tasks. An `ACCEPT` above 64 MiB would break the
 /// connection to the master.
 const LAUNCHED_BYTES_MAX: usize = 32 << 20;
 
@@ -96,7 +97,7 @@ impl Pool {
         }
     }
 
-    /// Requests the resources that were declined before. Call this when work begins to wait, or
+    /// Requests the resources that were declined before. Call this when work starts to wait, or
     /// when its needs or its census have changed so that it may fit now.
     pub fn wake(&mut self) {
         self.interest.wake();
@@ -109,7 +110,7 @@ impl Pool {
     }
 
     /// Takes resources for as many tasks of the demand as fit. Call this for the most urgent work
-    /// first. The census is the same afterwards: add the instances that are launched.
+    /// first. The census is left unchanged, so the caller must add the instances that it launches.
     pub fn place(
         &mut self,
         now: Now,
@@ -121,16 +122,16 @@ impl Pool {
             return Vec::new();
         }
         let mut placed = Vec::new();
-        if self.lots.has_room(&demand.needs.shape()) {
+        if self.lots.has_capacity(&demand.needs.shape()) {
             let has_groups = census.groupings().next().is_some();
-            let mut search = Search::new((&mut self.lots, &mut self.rng), census, demand, now.wall);
+            let mut search = Search::new(&mut self.lots, &mut self.rng, census, demand, now.wall);
             search.start_cluster();
             if has_groups {
-                let patience_end = waiting.uneven_since.unwrap_or(now.mono) + GROUP_PATIENCE;
+                let timeout_at = waiting.uneven_since.unwrap_or(now.mono) + GROUP_BY_TIMEOUT;
                 let agents = self.agents.iter().map(|seen| &*seen.agent);
-                if search.spread(agents, now.mono < patience_end) {
+                if search.spread(agents, now.mono < timeout_at) {
                     waiting.uneven_since.get_or_insert(now.mono);
-                    self.interest.wake_at(patience_end);
+                    self.interest.wake_at(timeout_at);
                 }
             } else {
                 search.pack();
@@ -162,7 +163,8 @@ impl Pool {
         placed
     }
 
-    /// Whether this step must launch no more. Unused placements are then offered again.
+    /// Whether this step has reached its limit on launches. Unused placements are then offered
+    /// again.
     #[must_use]
     pub const fn is_spent(&self) -> bool {
         self.launched_bytes >= LAUNCHED_BYTES_MAX
@@ -191,7 +193,8 @@ impl Pool {
     pub fn launch_group(
         &mut self,
         placement: &Placement,
-        (executor, tasks): (Arc<ExecutorInfo>, Vec<Arc<TaskInfo>>),
+        executor: Arc<ExecutorInfo>,
+        tasks: Vec<Arc<TaskInfo>>,
     ) {
         let group = OfferOperation::LaunchGroup { executor, tasks };
         self.launched_bytes += wire::encoded_len(&group);
@@ -255,15 +258,16 @@ impl Pool {
         self.agents.newly_seen()
     }
 
-    /// Adds the agent of a stored instance. A full agent sends no offers.
+    /// Adds the agent of a stored instance, which may be too full to send offers.
     pub fn remember(&mut self, agent: &Arc<Agent>) {
         self.agents.remember(agent);
     }
 
-    /// Whether another agent has the same address, so that this one may have left for good.
+    /// Whether another agent has the same address, so that this one may be a previous id of that
+    /// host.
     #[must_use]
-    pub fn may_be_former(&self, agent_id: &AgentId) -> bool {
-        self.agents.may_be_former(agent_id)
+    pub fn may_be_previous_id(&self, agent_id: &AgentId) -> bool {
+        self.agents.may_be_previous_id(agent_id)
     }
 
     /// Undoes [`Pool::remember`] when the last instance on an agent has ended. If the agent still

@@ -1,4 +1,4 @@
-//! What is asked of the pool, and what it returns.
+//! The requests to the pool, and its results.
 
 use crate::{Agent, Condition, Constraint, PersistentVolume, Reason};
 use alloc::string::String;
@@ -12,9 +12,9 @@ use tepui_core::resources::{Resources, Role, Scalar};
 /// The resources that one task needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Needs {
-    /// In cpus.
+    /// The number of CPUs.
     pub cpus: Scalar,
-    /// In MiB.
+    /// The memory, in MiB.
     pub mem: Scalar,
     /// The space for the sandbox, in MiB.
     pub disk: Scalar,
@@ -42,7 +42,7 @@ impl Needs {
         compiled.collect()
     }
 
-    /// The amounts without the volumes, rounded up.
+    /// The needed amounts without the volumes, rounded up.
     pub(super) fn shape(&self) -> Shape {
         let whole = |amount: Scalar| (amount.milli() + 999) / 1000;
         Shape {

@@ -18,7 +18,8 @@ use tepui_core::resources::{Resource, Resources, Role, Scalar, Value};
 use tepui_core::rng::Rng;
 use tepui_core::time::Now;
 
-/// When a changed reservation is asked for. At once would be a busy loop if the master refuses.
+/// How long to wait before requesting an offer of a changed reservation. No wait would cause a busy
+/// loop if the master rejects the change.
 const SEEN_AFTER: Duration = Duration::from_secs(1);
 
 /// The result of [`Pool::fit`].
@@ -32,13 +33,13 @@ pub enum Fit {
     Changed,
     /// A volume grows. It cannot be used before the next offer.
     Growing,
-    /// The agent has too little room. Nothing is sent.
+    /// The agent has too few free resources. No operation is sent.
     Cramped,
 }
 
 /// What a reservation consists of after a change, apart from its volumes.
 struct Plan {
-    /// Still unreserved.
+    /// The resources to reserve, in their unreserved form.
     taken: Resources,
     /// Each volume that grows, with reserved space for its addition.
     grown: Vec<(Resource, Resource)>,
@@ -57,16 +58,18 @@ impl Pool {
     #[must_use]
     pub fn has_volumes(&self, key: &str, agent_id: &AgentId, needs: &Needs) -> bool {
         let mut paths = needs.volumes.iter().map(|(path, _)| path);
-        (self.split_reserved(key, agent_id))
+        self.split_reserved(key, agent_id)
             .is_some_and(|(_, reserved, _)| paths.all(|path| volume_at(&reserved, path).is_some()))
     }
 
-    /// Makes the offered part of the reservation `key` equal to `needs`, even if there is none.
-    /// While a task uses the reservation, that part is an addition to it.
+    /// Grows or shrinks the offered part of the reservation `key` to `needs`, and creates it if
+    /// there is none. While a task uses the reservation, the offered part is an addition to the
+    /// task's resources.
     pub fn fit(
         &mut self,
         now: Now,
-        (key, agent_id): (&str, &AgentId),
+        key: &str,
+        agent_id: &AgentId,
         needs: &Needs,
         principal: Option<&str>,
     ) -> Fit {
@@ -84,13 +87,23 @@ impl Pool {
         let Some(plan) = plan(supply, &reserved, &rest, needs, &mut self.rng) else {
             return Fit::Cramped;
         };
-        let owner = (&supply.offer.role, &supply.offer.framework_id);
-        let mut added = labelled(&plan.taken, owner, key, principal).unwrap_or_default();
+        let offer = &supply.offer;
+        let mut added = labelled(
+            &plan.taken,
+            &offer.role,
+            &offer.framework_id,
+            key,
+            principal,
+        )
+        .unwrap_or_default();
         let volumes = reserved.volumes();
-        let usable = [&volumes, &added].into_iter().flatten();
-        // Without its volume, the reservation must not be reused in this step.
-        let usable = usable.filter(|_| plan.grown.is_empty()).chain(&plan.left);
-        let Ok(left) = Resources::new(usable.cloned().collect::<Vec<_>>()) else {
+        let mut usable = Vec::new();
+        // A reservation whose volume is growing must not be reused in this step.
+        if plan.grown.is_empty() {
+            usable.extend(volumes.iter().chain(&added).cloned());
+        }
+        usable.extend(plan.left.iter().cloned());
+        let Ok(left) = Resources::new(usable) else {
             return Fit::Cramped;
         };
         self.lots.set_left(lot, left);
@@ -110,9 +123,10 @@ impl Pool {
             let resources = added;
             self.operate(lot, ResourceOperation::Reserve { source, resources });
         }
-        let fit = match plan.grown.is_empty() {
-            true => Fit::Changed,
-            false => Fit::Growing,
+        let fit = if plan.grown.is_empty() {
+            Fit::Changed
+        } else {
+            Fit::Growing
         };
         for (volume, addition) in plan.grown {
             let [volume, addition] =
@@ -127,7 +141,8 @@ impl Pool {
     pub fn fits_without(
         &mut self,
         now: Now,
-        (own, agent_id): (Option<&str>, &AgentId),
+        own: Option<&str>,
+        agent_id: &AgentId,
         freed: &[Arc<str>],
         needs: &Needs,
     ) -> bool {
@@ -140,7 +155,9 @@ impl Pool {
         let is_freed = |item: &Resource| key(item).is_some_and(|key| freed.contains(&key));
         let all = supply.left();
         let rest = all.filter(|item| !is_own(item) && !is_freed(item));
-        let rest = (all.filter(is_freed).without_volumes())
+        let rest = all
+            .filter(is_freed)
+            .without_volumes()
             .and_then(|space| rest.checked_add(&space.without_innermost_reservation()?));
         let fits = |rest| plan(supply, &all.filter(is_own), &rest, needs, &mut self.rng).is_some();
         !supply.is_in_maintenance(now.wall) && rest.is_ok_and(fits)
@@ -168,7 +185,10 @@ fn volume_at<'a>(reserved: &'a Resources, path: &str) -> Option<&'a Resource> {
 /// Each volume that is too small, with the space that it lacks.
 fn additions(reserved: &Resources, needs: &Needs) -> Vec<(Resource, Resource)> {
     let addition = |(path, space): &(String, PersistentVolume)| {
-        let volume = volume_at(reserved, path).filter(|_| space.disk != DiskKind::Mount)?;
+        if space.disk == DiskKind::Mount {
+            return None;
+        }
+        let volume = volume_at(reserved, path)?;
         let size = Scalar::from_milli(i64::try_from(space.size_mib).ok()?.checked_mul(1000)?);
         let lacking = size.ok()?.saturating_sub(volume.value.scalar()?);
         let under = Resources::new([volume.clone()]).ok()?.without_volumes();
@@ -190,7 +210,8 @@ fn is_exact(reserved: &Resources, needs: &Needs, key: &str) -> bool {
         && additions(reserved, needs).is_empty()
 }
 
-/// `rest` has the agent's other resources. `None` if they are too few.
+/// Plans the resize of `reserved` to `needs`. `rest` contains the agent's other free resources.
+/// Returns `None` if they are not enough.
 fn plan(
     supply: &Supply,
     reserved: &Resources,
@@ -207,10 +228,12 @@ fn plan(
         free.exclude(&space).ok()?;
     }
     let mut others = needs.clone();
-    (others.volumes).retain(|(path, _)| volume_at(reserved, path).is_none());
+    others
+        .volumes
+        .retain(|(path, _)| volume_at(reserved, path).is_none());
     // Only unreserved resources can be reserved.
     others.accepted_roles = vec![Role::any()];
-    // Clients of a database may know its port, so it stays.
+    // Keep the reserved ports, because clients of a database may know them.
     let held = reserved_ports(&freed).filter(|port| !needs.ports.contains(port));
     if let Some(same) = fill_ports(&needs.ports, held) {
         others.ports = same;

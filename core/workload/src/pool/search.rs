@@ -1,9 +1,9 @@
 //! Chooses the agents for the tasks of one demand.
 //!
-//! The first criterion is the smallest group of `GROUP_BY`. The second keeps an application from
-//! running on fewer than [`AGENTS_MIN`] agents. The third is the order of the lots, which fills
-//! agents up. During one search resources only shrink and counts only grow, so an agent that was
-//! rejected once is not tried again.
+//! The first criterion is the smallest `GROUP_BY` group. The second spreads an app over at least
+//! [`AGENTS_MIN`] agents. The third is the order of the lots, which packs agents tightly. During
+//! one search resources only shrink and counts only grow, so an agent that was rejected once is not
+//! tried again.
 
 use super::lots::{Key, Lots};
 use super::{Demand, Placement};
@@ -16,8 +16,8 @@ use tepui_core::placement::{Free, Shape, on_machine};
 use tepui_core::rng::Rng;
 use tepui_core::time::Wall;
 
-/// Instances are divided among this many agents if they have room. Packing alone would put all of
-/// them on one agent, and its failure would stop the application.
+/// Instances are spread over this many agents if they have capacity. Packing alone would put all of
+/// them on one agent, whose failure would stop the app.
 const AGENTS_MIN: usize = 3;
 
 pub(super) struct Search<'a> {
@@ -27,7 +27,7 @@ pub(super) struct Search<'a> {
     demand: &'a Demand<'a>,
     now: Wall,
     shape: Shape,
-    /// An agent with this many instances is only used if no other one has room.
+    /// An agent with this many instances is only used if no other one has capacity.
     per_agent: u32,
     placed: Vec<Placement>,
 }
@@ -43,7 +43,8 @@ struct Choice {
 
 impl<'a> Search<'a> {
     pub(super) fn new(
-        (lots, rng): (&'a mut Lots, &'a mut Rng),
+        lots: &'a mut Lots,
+        rng: &'a mut Rng,
         census: &'a mut Census,
         demand: &'a Demand<'a>,
         now: Wall,
@@ -80,12 +81,14 @@ impl<'a> Search<'a> {
     fn fits(&self, lot: usize) -> bool {
         let supply = self.lots.supply(lot);
         self.census.admits(&supply.agent)
-            && (supply.lacks(self.demand.needs, &self.shape, self.now)).is_empty()
+            && supply
+                .lacks(self.demand.needs, &self.shape, self.now)
+                .is_empty()
             && (self.demand.exclude)(&supply.agent).is_none()
     }
 
     fn fitting(&self, after: Option<Key>) -> impl Iterator<Item = Key> {
-        let keys = self.lots.with_room(&self.shape, after);
+        let keys = self.lots.with_capacity(&self.shape, after);
         keys.filter(|key| self.fits(key.lot))
     }
 
@@ -98,8 +101,8 @@ impl<'a> Search<'a> {
         true
     }
 
-    /// The first instance decides the value of `CLUSTER` for all others. So it goes to the value
-    /// with the most room, not to the fullest agent.
+    /// Places the first instance of an app with a `CLUSTER` constraint. It decides the value for
+    /// all others, so it goes to the value with the most capacity, not to the fullest agent.
     pub(super) fn start_cluster(&mut self) {
         let Some(field) = self.census.undecided() else {
             return;
@@ -140,8 +143,8 @@ impl<'a> Search<'a> {
         self.level(&crowded, None, None);
     }
 
-    /// Places tasks with `GROUP_BY`. If `is_strict`, no group exceeds its share, and the result
-    /// tells whether that left room unused.
+    /// Places tasks with `GROUP_BY`. If `is_strict` is set, no group exceeds its share. Returns
+    /// whether that limit left capacity unused.
     pub(super) fn spread<'b>(
         &mut self,
         agents: impl Iterator<Item = &'b Agent>,
@@ -207,7 +210,7 @@ impl<'a> Search<'a> {
             queue.remove(&choice);
             let is_admitted = |shares: &Shares| shares.admit(self.census, self.agent(lot));
             if !self.fits(lot) {
-                // The lot is dropped.
+                // The lot's group has its share, so the lot is not queued again.
             } else if !shares.as_ref().is_none_or(is_admitted) {
                 was_limited = true;
             } else if self.choice(lot, grouping) != choice {

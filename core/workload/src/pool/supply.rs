@@ -17,20 +17,22 @@ use tepui_core::time::Wall;
 
 const MAINTENANCE_AHEAD_NANOS: i64 = 300_000_000_000;
 
-/// Whether a maintenance has begun, or begins within five minutes. Schedulers then start no tasks
-/// on the agent, and move those that run there.
+/// Whether a maintenance window has started, or starts within five minutes. Schedulers then launch
+/// no tasks on the agent, and move those that run there.
 #[must_use]
 pub fn is_maintenance_due(window: Unavailability, now: Wall) -> bool {
     let now = now.0.saturating_mul(1_000_000);
     let start = window.start_nanos;
-    let end = (window.duration_nanos).map(|nanos| start.saturating_add(nanos));
+    let end = window
+        .duration_nanos
+        .map(|nanos| start.saturating_add(nanos));
     start.saturating_sub(MAINTENANCE_AHEAD_NANOS) <= now && end.is_none_or(|end| now < end)
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Supply {
     pub(super) agent: Arc<Agent>,
-    /// The first of the offers.
+    /// The first of the agent's offers.
     pub(super) offer: Arc<Offer>,
     left: Resources,
     /// The amounts in `left` that any task may use.
@@ -68,7 +70,10 @@ impl Supply {
             Some(usable) => shortages(&Capacity::of(&usable.filter(is_general)), shape),
             None => shortages(&self.capacity, shape),
         };
-        let is_other_role = (needs.role.as_ref()).is_some_and(|role| *role != self.offer.role);
+        let is_other_role = needs
+            .role
+            .as_ref()
+            .is_some_and(|role| *role != self.offer.role);
         let cannot_reserve = !needs.volumes.is_empty() && self.offer.role.is_any();
         let fits_other_roles = !reasons.is_empty() && shortages(&self.capacity, shape).is_empty();
         if cannot_reserve || fits_other_roles {
@@ -96,21 +101,22 @@ impl Supply {
     }
 
     pub(super) fn is_in_maintenance(&self, now: Wall) -> bool {
-        (self.offer.unavailability).is_some_and(|window| is_maintenance_due(window, now))
+        self.offer
+            .unavailability
+            .is_some_and(|window| is_maintenance_due(window, now))
     }
 
-    /// The resources whose roles the task accepts. A task with volumes reserves its resources,
-    /// which is only possible for unreserved ones.
+    /// Returns the resources whose roles the task accepts. A task with volumes must reserve its
+    /// resources, so it can only use unreserved ones.
     fn usable(&self, needs: &Needs) -> Resources {
         self.left.filter(|item| {
             let role = item.kind.reserved_role();
             let is_it = |accepted: &Role| role.map_or(accepted.is_any(), |role| role == accepted);
             is_unclaimed(item)
-                && match needs.volumes.is_empty() {
-                    true => {
-                        needs.accepted_roles.is_empty() || needs.accepted_roles.iter().any(is_it)
-                    }
-                    false => role.is_none(),
+                && if needs.volumes.is_empty() {
+                    needs.accepted_roles.is_empty() || needs.accepted_roles.iter().any(is_it)
+                } else {
+                    role.is_none()
                 }
         })
     }
@@ -175,14 +181,18 @@ pub(super) fn shortages(capacity: &Capacity, shape: &Shape) -> Reasons {
     reasons
 }
 
-/// A reservation with labels belongs to one instance, of this or of another framework.
+/// Whether a resource is not reserved for one instance. Such reservations have labels, in this or
+/// another framework.
 fn is_unclaimed(item: &Resource) -> bool {
     let kind = &item.kind;
-    let has_labels = (kind.reservations.iter()).any(|level| !level.labels.is_empty());
+    let has_labels = kind
+        .reservations
+        .iter()
+        .any(|level| !level.labels.is_empty());
     !has_labels && !kind.revocable && kind.volume().is_none()
 }
 
-/// Whether any task may use the resource. Further disks are only used for persistent volumes.
+/// Whether any task may use the resource. Additional disks are only used for persistent volumes.
 fn is_general(item: &Resource) -> bool {
     is_unclaimed(item) && item.kind.disk.is_none()
 }
@@ -251,8 +261,8 @@ fn has_port(resources: &Resources, port: u16) -> bool {
     ranges.any(|range| (range.begin..=range.end).contains(&u64::from(port)))
 }
 
-/// A random choice makes it unlikely that a task gets the port of one that has just ended, to
-/// which clients may still connect.
+/// Chooses a free port at random. That makes it unlikely that a task gets the port of one that has
+/// just stopped, to which clients may still connect.
 fn random_port(resources: &Resources, rng: &mut Rng) -> Option<u16> {
     let valid = |range: &Range| {
         let begin = u16::try_from(range.begin.max(1)).ok()?;

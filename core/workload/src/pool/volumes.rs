@@ -29,11 +29,12 @@ pub struct OfferedReservation {
     pub agent: Arc<Agent>,
     /// The role to which it is offered.
     pub role: Role,
-    /// False if it was made before a teardown, or by another scheduler with the same role.
+    /// False if the reservation was created before a teardown, or by another scheduler with the
+    /// same role.
     pub is_of_this_framework: bool,
-    /// Empty while a task uses the volumes, and before they are created.
+    /// The offered volumes. Empty while a task uses them, and before they are created.
     pub volumes: Vec<OfferedVolume>,
-    /// Whether it also has CPUs, memory, ports or plain disk space.
+    /// Whether the offered part also contains CPUs, memory, ports or plain disk space.
     pub has_other_resources: bool,
 }
 
@@ -42,9 +43,9 @@ pub struct OfferedReservation {
 pub struct OfferedVolume {
     /// The name of its directory on the agent.
     pub persistence_id: String,
-    /// Where tasks see it.
+    /// The path at which tasks see the volume.
     pub container_path: String,
-    /// In MiB.
+    /// The size in MiB.
     pub size: Scalar,
 }
 
@@ -63,7 +64,8 @@ pub fn key_of(item: &Resource) -> Option<&Arc<str>> {
 /// Unreserved resources as they are after their reservation under `key`.
 pub(super) fn labelled(
     resources: &Resources,
-    (role, framework_id): (&Role, &FrameworkId),
+    role: &Role,
+    framework_id: &FrameworkId,
     key: &str,
     principal: Option<&str>,
 ) -> Option<Resources> {
@@ -150,8 +152,13 @@ impl Pool {
         key: &str,
         principal: Option<&str>,
     ) -> Option<Placement> {
-        let owner = (&placement.role, &placement.framework_id);
-        let reserved = labelled(&placement.resources, owner, key, principal)?;
+        let reserved = labelled(
+            &placement.resources,
+            &placement.role,
+            &placement.framework_id,
+            key,
+            principal,
+        )?;
         let (resources, volumes) = with_volumes(&reserved, needs, key)?;
         let reserve = ResourceOperation::Reserve {
             source: Resources::EMPTY,
@@ -176,8 +183,11 @@ impl Pool {
             && plain.scalar("mem") >= needs.mem
             && plain.scalar("disk") >= needs.disk
             && plain.scalar("gpus").milli() >= i64::from(needs.gpus) * 1000;
+        if !is_whole {
+            return None;
+        }
         let random = reserved_ports(&plain).filter(|port| !needs.ports.contains(port));
-        let host_ports = fill_ports(&needs.ports, random).filter(|_| is_whole)?;
+        let host_ports = fill_ports(&needs.ports, random)?;
         self.lots.set_left(lot, rest);
         self.create(lot, volumes);
         Some(self.lots.placement(lot, resources, host_ports))

@@ -1,4 +1,4 @@
-//! Why work did not fit: Marathon's counters of `/v2/queue`, and one sentence for people.
+//! Why work did not fit: the counters of Marathon's `/v2/queue`, and a sentence for users.
 
 mod reason;
 mod sentence;
@@ -14,12 +14,12 @@ use serde::{Deserialize, Serialize};
 use tepui_core::model::Offer;
 use tepui_core::time::{Now, Time, Wall};
 
-/// What happened to the offers since some work began to wait. Create one at that moment, and keep
+/// What happened to the offers since some work started waiting. Create it at that moment, and keep
 /// it until the work is placed. It is not stored.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Waiting {
     started: Now,
-    /// Since when `GROUP_BY` has left room unused.
+    /// Since when `GROUP_BY` has left capacity unused.
     pub(crate) uneven_since: Option<Time>,
     tally: Tally,
     used: u64,
@@ -31,27 +31,27 @@ pub struct Waiting {
 /// Why work is waiting. See [`crate::Pool::explain`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Explanation {
-    /// All reasons in one sentence, also if no offers come.
+    /// All reasons in one sentence, even if no offers arrive.
     pub sentence: String,
     /// When the work began to wait.
     pub since: Wall,
     /// The number of offers since then.
     pub processed_offers: u64,
-    /// The number of those on which nothing was placed.
+    /// The number of offers on which nothing was placed.
     pub unused_offers: u64,
     /// When a task was last placed.
     pub last_used_at: Option<Wall>,
     /// When an offer was last left unused.
     pub last_unused_at: Option<Wall>,
-    /// The funnel over the last offer of each agent.
+    /// How many agents' last offers reached and failed each test.
     pub last_offers: Vec<FunnelRow>,
-    /// The funnel over all offers since the work began to wait.
+    /// How many of all offers since the work started waiting reached and failed each test.
     pub launch_attempt: Vec<FunnelRow>,
     /// The last offers of up to 100 agents.
     pub last_unused_offers: Vec<UnusedOffer>,
 }
 
-/// An offer that did not suit.
+/// An offer that did not fit.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct UnusedOffer {
     /// The offer, without the resources that other tasks took from it.
@@ -63,7 +63,7 @@ pub struct UnusedOffer {
 }
 
 impl Waiting {
-    /// Work begins to wait.
+    /// Creates the record for work that starts waiting at `now`.
     #[must_use]
     pub fn new(now: Now) -> Waiting {
         Waiting {

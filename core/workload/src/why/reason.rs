@@ -24,7 +24,8 @@ pub enum Reason {
     InsufficientGpus,
     /// Too few ports are free, or a fixed port is not.
     InsufficientPorts,
-    /// Never the case: agents with GPUs are used last, but they are used. Clients expect the row.
+    /// Never occurs, because agents with GPUs are used last rather than declined. Marathon's
+    /// clients expect this row.
     DeclinedScarceResources,
 }
 
@@ -63,7 +64,7 @@ impl Reasons {
     }
 }
 
-/// One test that offers go through. Only those that pass it reach the next row.
+/// One test in the funnel that offers pass through. Only offers that pass it reach the next row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FunnelRow {
     /// The test. It is serialized under Marathon's name.

@@ -1,4 +1,4 @@
-//! Sums up the last offers of all agents in one sentence.
+//! Summarises the last offers of all agents in one sentence.
 
 use super::{Reason, Reasons};
 use crate::Needs;
@@ -60,7 +60,7 @@ impl<'a> Findings<'a> {
             if reason == Reason::UnfulfilledConstraint && self.constraint.is_none() {
                 self.constraint = constraint();
             }
-            // The resources of an agent that is ruled out anyway would only distract.
+            // If the agent is ruled out anyway, do not also report its lack of resources.
             if reason < Reason::InsufficientCpus {
                 break;
             }
@@ -146,9 +146,10 @@ impl<'a> Findings<'a> {
                     .filter(|port| **port != 0)
                     .map(ToString::to_string)
                     .collect();
-                match fixed.is_empty() {
-                    true => format!("too few ports on {agents}"),
-                    false => format!("port {} is not offered by {agents}", fixed.join(" or ")),
+                if fixed.is_empty() {
+                    format!("too few ports on {agents}")
+                } else {
+                    format!("port {} is not offered by {agents}", fixed.join(" or "))
                 }
             }
             Reason::DeclinedScarceResources => format!("scarce resources on {agents}"),

@@ -8,7 +8,10 @@ use alloc::vec::Vec;
 use tepui_workload::{Container, ContainerKind, NamedNetwork, Network, Volume, VolumeSource};
 
 /// Reads the field `container` of `job`.
-pub fn read(job: Fields, has_secret_files: bool) -> Result<(Option<Container>, Network), String> {
+pub(super) fn read(
+    job: Fields,
+    has_secret_files: bool,
+) -> Result<(Option<Container>, Network), String> {
     let Some(value) = job.get("container") else {
         return Ok((None, Network::Host));
     };
@@ -21,19 +24,21 @@ pub fn read(job: Fields, has_secret_files: bool) -> Result<(Option<Container>, N
         parameters: fields.pairs("parameters", "key")?,
         volumes: Vec::from_iter(fields.objects("volumes", volume)?.into_iter().flatten()),
     };
-    // Without an image, only the agent's own containers can have such files.
+    // Without an image, only the agent's own containers can have secret files.
     if container.image.is_none() && has_secret_files {
         container.kind = ContainerKind::Mesos;
     }
     let kind = container.kind;
-    // Chronos ignores such a container, and its forms send one for every job.
+    // Chronos ignores a Docker container without an image, and its web forms send one for every
+    // job.
     if kind == ContainerKind::Docker && container.image.is_none() {
         return Ok((None, Network::Host));
     }
     Ok((Some(container), network(fields, kind)?))
 }
 
-/// `None` for a volume that would end with its container.
+/// Reads a volume. Returns `None` for one without a host path, whose files would be deleted with
+/// the container.
 fn volume(fields: Fields) -> Result<Option<Volume>, String> {
     fields.unsupported("external", "mount a 'hostPath'")?;
     fields.unsupported("persistent", "mount a 'hostPath'")?;
@@ -66,11 +71,11 @@ fn network(fields: Fields, kind: ContainerKind) -> Result<Network, String> {
     let modes = ["HOST", "BRIDGE", "USER", "NONE"].map(|mode| (mode, mode));
     match (fields.choice("network", &modes)?, named.is_empty()) {
         ("HOST", true) => Ok(Network::Host),
-        // Mesos gives the mode to Docker Engine, and the names to its own containers.
+        // Mesos passes the mode to Docker Engine, and the network names to its own containers.
         ("BRIDGE", is_unnamed) if is_unnamed || is_docker => Ok(Network::Bridge),
         ("NONE", is_unnamed) if is_unnamed || is_docker => Ok(Network::None),
         (_, true) => Err("the network USER needs a 'networkName'".into()),
-        // Chronos shows its default, HOST, also for a container that joins named networks.
+        // Chronos shows its default, HOST, even for a container that joins named networks.
         (_, false) => Ok(Network::Named(named)),
     }
 }

@@ -7,12 +7,12 @@ use alloc::vec::Vec;
 use core::fmt::Display;
 use serde_json::{Map, Value};
 
-/// A JSON object. Fields that are never asked for are ignored.
+/// A JSON object. Fields that are never read are ignored.
 #[derive(Clone, Copy)]
 pub struct Fields<'a>(&'a Map<String, Value>);
 
 /// A string, a number or a boolean as text.
-pub fn text_of(value: &Value) -> Option<String> {
+pub(super) fn text_of(value: &Value) -> Option<String> {
     match value {
         Value::String(text) => Some(text.clone()),
         Value::Number(_) | Value::Bool(_) => Some(value.to_string()),
@@ -28,14 +28,15 @@ fn number_of(value: &Value) -> Option<f64> {
 }
 
 impl<'a> Fields<'a> {
-    /// `what` names the value in the error.
-    pub fn of(value: &'a Value, what: &str) -> Result<Fields<'a>, String> {
+    /// Wraps a value that must be an object. `what` describes it in the error.
+    pub(super) fn of(value: &'a Value, what: &str) -> Result<Fields<'a>, String> {
         let fields = value.as_object().map(Fields);
         fields.ok_or_else(|| format!("{what} must be a JSON object"))
     }
 
-    /// Forms send an empty string for a field that was left empty.
-    pub fn get(self, key: &str) -> Option<&'a Value> {
+    /// Returns a field's value. An empty string counts as missing, because web forms send one for a
+    /// blank field.
+    pub(super) fn get(self, key: &str) -> Option<&'a Value> {
         let value = self.0.get(key);
         value.filter(|value| !value.is_null() && **value != "")
     }
@@ -54,22 +55,22 @@ impl<'a> Fields<'a> {
         self.get(key).map(read).transpose()
     }
 
-    /// Empty if the field is missing.
-    pub fn text(self, key: &str) -> Result<String, String> {
+    /// Reads a string field; empty if it is missing.
+    pub(super) fn text(self, key: &str) -> Result<String, String> {
         Ok(self.optional_text(key)?.unwrap_or_default())
     }
 
-    pub fn optional_text(self, key: &str) -> Result<Option<String>, String> {
+    pub(super) fn optional_text(self, key: &str) -> Result<Option<String>, String> {
         self.read(key, "a string", text_of)
     }
 
-    pub fn required_text(self, key: &str) -> Result<String, String> {
+    pub(super) fn required_text(self, key: &str) -> Result<String, String> {
         let text = self.optional_text(key)?;
         text.ok_or_else(|| format!("'{key}' is missing"))
     }
 
     /// A string that `parse` reads.
-    pub fn parsed<T, E: Display>(
+    pub(super) fn parsed<T, E: Display>(
         self,
         key: &str,
         parse: impl FnOnce(&str) -> Result<T, E>,
@@ -78,7 +79,7 @@ impl<'a> Fields<'a> {
         parsed.transpose().map_err(|why| format!("'{key}': {why}"))
     }
 
-    pub fn flag(self, key: &str, default: bool) -> Result<bool, String> {
+    pub(super) fn flag(self, key: &str, default: bool) -> Result<bool, String> {
         let read = |value: &Value| match value.as_i64() {
             Some(number) => Some(number != 0),
             None => text_of(value)?.trim().to_lowercase().parse().ok(),
@@ -86,13 +87,13 @@ impl<'a> Fields<'a> {
         Ok(self.read(key, "true or false", read)?.unwrap_or(default))
     }
 
-    /// A number from 0 on.
-    pub fn amount(self, key: &str) -> Result<Option<f64>, String> {
+    /// Reads a non-negative number.
+    pub(super) fn amount(self, key: &str) -> Result<Option<f64>, String> {
         let read = |value| number_of(value).filter(|number| *number >= 0.0);
         self.read(key, "a number from 0 on", read)
     }
 
-    pub fn whole<T: TryFrom<i64>>(self, key: &str) -> Result<Option<T>, String> {
+    pub(super) fn whole<T: TryFrom<i64>>(self, key: &str) -> Result<Option<T>, String> {
         let read = |value| {
             let number = number_of(value).filter(|number| number % 1.0 == 0.0)?;
             T::try_from(number as i64).ok()
@@ -101,7 +102,7 @@ impl<'a> Fields<'a> {
     }
 
     /// One of the named values, in any case. The first one is the default.
-    pub fn choice<T: Copy>(self, key: &str, choices: &[(&str, T)]) -> Result<T, String> {
+    pub(super) fn choice<T: Copy>(self, key: &str, choices: &[(&str, T)]) -> Result<T, String> {
         let names: Vec<&str> = choices.iter().map(|(name, _)| *name).collect();
         let read = |value: &Value| {
             let text = value.as_str()?;
@@ -113,8 +114,8 @@ impl<'a> Fields<'a> {
         Ok(choices[chosen.unwrap_or(0)].1)
     }
 
-    /// Empty if the field is missing.
-    pub fn list<T>(
+    /// Reads a string field; empty if it is missing.
+    pub(super) fn list<T>(
         self,
         key: &str,
         read: impl Fn(&'a Value) -> Result<T, String>,
@@ -124,11 +125,11 @@ impl<'a> Fields<'a> {
         items.into_iter().flatten().enumerate().map(read).collect()
     }
 
-    pub fn texts(self, key: &str) -> Result<Vec<String>, String> {
+    pub(super) fn texts(self, key: &str) -> Result<Vec<String>, String> {
         self.list(key, |item| Ok(text_of(item).ok_or("it must be a string")?))
     }
 
-    pub fn objects<T>(
+    pub(super) fn objects<T>(
         self,
         key: &str,
         read: impl Fn(Fields<'a>) -> Result<T, String>,
@@ -137,14 +138,14 @@ impl<'a> Fields<'a> {
     }
 
     /// A list of objects with the fields `name_key` and `value`.
-    pub fn pairs(self, key: &str, name_key: &str) -> Result<Vec<(String, String)>, String> {
+    pub(super) fn pairs(self, key: &str, name_key: &str) -> Result<Vec<(String, String)>, String> {
         self.objects(key, |pair| {
             Ok((pair.required_text(name_key)?, pair.text("value")?))
         })
     }
 
     /// Rejects a field whose effect cannot be provided, unless it is empty.
-    pub fn unsupported(self, key: &str, remedy: &str) -> Result<(), String> {
+    pub(super) fn unsupported(self, key: &str, remedy: &str) -> Result<(), String> {
         match self.get(key) {
             None => Ok(()),
             Some(Value::Array(items)) if items.is_empty() => Ok(()),

@@ -1,4 +1,5 @@
-//! What is accepted in a job, as in Chronos, but has no effect or cannot work.
+//! Hints about settings of a job that are accepted, as in Chronos, but have no effect or cannot
+//! work.
 
 use super::{Fields, secrets};
 use crate::Hints;
@@ -9,7 +10,7 @@ use serde_json::Value;
 use tepui_jobs::{Job, Trigger};
 use tepui_workload::Network;
 
-/// `job` was read from `posted`.
+/// Adds the hints for `job`, which was read from `posted`.
 pub fn add_hints(posted: &Value, job: &Job, hints: &mut Hints) {
     let name = &job.name;
     if matches!(job.trigger, Trigger::Parents(_)) && is_given(&posted["schedule"]) {

@@ -21,11 +21,11 @@ use tepui_workload::{Constraint, Fetch};
 /// The values of fields that a job leaves out, or sets to zero.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Defaults {
-    /// In cpus.
+    /// The number of CPUs.
     pub cpus: f64,
-    /// In MiB.
+    /// An amount in MiB.
     pub mem: f64,
-    /// In MiB.
+    /// An amount in MiB.
     pub disk: f64,
     /// How late a scheduled time may still start.
     pub epsilon: Duration,
@@ -77,7 +77,7 @@ pub fn post(value: &Value, defaults: &Defaults, now: Wall) -> Result<Post, Error
         why,
     };
     let plain = job(name.clone(), fields, defaults, now).map_err(in_job)?;
-    // Invalid references get a hint.
+    // Invalid secret references are not an error. `add_hints` reports them.
     let with_secrets = secrets::add(fields, &plain).ok().flatten();
     Ok(Post {
         job: Arc::new(with_secrets.unwrap_or(plain)),
@@ -146,7 +146,7 @@ fn trigger(fields: Fields, now: Wall) -> Result<Trigger, String> {
         (None, true, true) => Ok(Trigger::Manual),
         (None, true, false) => {
             let once = Schedule::once(now).map_err(|why| why.to_string())?;
-            // The zone must exist, but must not move this time.
+            // Validate the zone, but do not apply it: it must not shift this time.
             scheduled(once.text(), &fields.text("scheduleTimeZone")?)?;
             Ok(Trigger::Schedule(once))
         }
@@ -170,10 +170,11 @@ fn duration(fields: Fields, key: &str) -> Result<Option<Duration>, String> {
     }
 }
 
-/// Tools compare what they read with what they have posted, so `PT15M` must not become `PT900S`.
+/// Returns a duration as it was written. Tools compare what they read with what they posted, so
+/// `PT15M` must not become `PT900S`.
 fn iso_text(fields: Fields, key: &str) -> Option<String> {
     let text = fields.get(key)?.as_str()?.trim();
-    // The usual form is not stored: posting a job as it was read must leave it equal.
+    // Do not store the canonical form, so that posting a job back as it was read leaves it equal.
     (text != iso(parse_duration(text).ok()?)).then(|| text.to_owned())
 }
 

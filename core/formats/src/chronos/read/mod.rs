@@ -9,10 +9,8 @@ mod secrets;
 pub use hints::add_hints;
 pub use job::{Defaults, post};
 
-use super::Error;
+use super::{BodyError, Error};
 use crate::Hints;
-use alloc::format;
-use alloc::string::String;
 use alloc::sync::Arc;
 use fields::Fields;
 use serde_json::Value;
@@ -33,8 +31,9 @@ pub fn definition(json: &Value, now: Wall) -> Result<(Job, Hints), Error> {
 /// The whole number `key` in the body of a request.
 ///
 /// # Errors
-/// A sentence for the user, if the number is missing or out of range.
-pub fn whole_number<T: TryFrom<i64>>(body: &Value, key: &str) -> Result<T, String> {
-    let number = Fields::of(body, "the body")?.whole(key)?;
-    number.ok_or_else(|| format!("'{key}' is missing"))
+/// If the number is missing or out of range.
+pub fn whole_number<T: TryFrom<i64>>(body: &Value, key: &str) -> Result<T, BodyError> {
+    let fields = Fields::of(body, "the body").map_err(BodyError::Invalid)?;
+    let number = fields.whole(key).map_err(BodyError::Invalid)?;
+    number.ok_or_else(|| BodyError::Missing { key: key.into() })
 }

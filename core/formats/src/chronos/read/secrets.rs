@@ -1,7 +1,7 @@
 //! Reads the secrets of a job. Chronos has none, so the fields follow those of Marathon.
 //!
-//! Chronos ignores unknown keys, and some clients use these names for other things. So they count
-//! only if all of them are valid, and are never a reason to refuse a job.
+//! Chronos ignores unknown keys, and some clients use these names for other things. So the fields
+//! apply only if all of them are valid, and never cause a job to be rejected.
 
 use super::{Fields, container};
 use alloc::borrow::ToOwned;
@@ -12,16 +12,17 @@ use serde_json::Value;
 use tepui_jobs::Job;
 use tepui_workload::Secrets;
 
-/// `plain` with the secrets of `posted`, from which it was read. `None` if it refers to no secret.
-/// The error is the reason to ignore the references.
-pub fn add(posted: Fields, plain: &Job) -> Result<Option<Job>, String> {
+/// Returns the job `plain` with the secrets in `posted`, from which it was read, or `None` if it
+/// refers to no secret. An error explains why the references are ignored.
+pub(super) fn add(posted: Fields, plain: &Job) -> Result<Option<Job>, String> {
     let secrets = read(posted)?;
     if secrets.is_empty() {
         return Ok(None);
     }
     let mut job = plain.clone();
     (job.container, job.network) = container::read(posted, !secrets.files.is_empty())?;
-    (job.environment).retain(|(name, _)| !secrets.variables.contains_key(name));
+    job.environment
+        .retain(|(name, _)| !secrets.variables.contains_key(name));
     job.secrets = secrets;
     job.validate().map_err(|error| error.to_string())?;
     Ok(Some(job))
@@ -40,12 +41,13 @@ fn read(job: Fields) -> Result<Secrets, String> {
         let login = login.and_then(|login| Fields::of(login, "pullConfig").ok());
         secrets.pull_config = login.and_then(alias_of).map(str::to_owned);
     }
-    let sources = job.get("secrets").and_then(Value::as_object);
-    for (alias, secret) in sources
-        .filter(|_| !secrets.is_empty())
-        .into_iter()
-        .flatten()
-    {
+    // Definitions of secrets are ignored unless the job refers to one.
+    let sources = if secrets.is_empty() {
+        None
+    } else {
+        job.get("secrets").and_then(Value::as_object)
+    };
+    for (alias, secret) in sources.into_iter().flatten() {
         let source = Fields::of(secret, "it")
             .and_then(|one| one.required_text("source"))
             .map_err(|why| format!("secrets.{alias}: {why}"))?;
@@ -57,7 +59,10 @@ fn read(job: Fields) -> Result<Secrets, String> {
 /// The secret that a variable or a volume refers to, if it has no other source.
 fn alias_of(entry: Fields<'_>) -> Option<&str> {
     let other = entry.get("value").or(entry.get("hostPath"));
-    entry.get("secret").filter(|_| other.is_none())?.as_str()
+    if other.is_some() {
+        return None;
+    }
+    entry.get("secret")?.as_str()
 }
 
 /// The field `key` and the alias of each entry of `list` that has a secret.

@@ -5,9 +5,9 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use tepui_services::{App, Autoscale, PathId, Rollout};
 
-/// Has `rollout` as JSON, for clients that fail on keys that they do not know.
+/// The label that contains `rollout` as JSON, for clients that fail on unknown keys.
 pub const ROLLOUT_LABEL: &str = "TEPUI_ROLLOUT";
-/// The same for `autoscale`.
+/// The label that contains `autoscale` as JSON, for clients that fail on unknown keys.
 pub const AUTOSCALE_LABEL: &str = "TEPUI_AUTOSCALE";
 
 const ROLLOUT_KEYS: &str = "deadlineSeconds, autoRevert, canaries, autoPromoteSeconds, \
@@ -15,16 +15,16 @@ const ROLLOUT_KEYS: &str = "deadlineSeconds, autoRevert, canaries, autoPromoteSe
 const AUTOSCALE_KEYS: &str = "minInstances, maxInstances, cpu, requestsPerSecond, \
                               scaleDownAfterSeconds, sleepAfterSeconds";
 
-/// Call it after the labels and the instances of `app` were read.
+/// Reads `rollout` and `autoscale` into `app`. Call this after its labels and instances were read.
 pub fn apply(json: &Field<'_>, app: &mut App, current: Option<&App>) {
     let label = app.labels.remove(ROLLOUT_LABEL);
     let id = &app.id;
-    if let Some(rollout) = setting(json, (id, "rollout", ROLLOUT_KEYS), label, rollout) {
+    if let Some(rollout) = setting(json, id, "rollout", ROLLOUT_KEYS, label, rollout) {
         app.rollout = rollout;
     }
     let label = app.labels.remove(AUTOSCALE_LABEL);
     let read = |json: &Field<'_>| (autoscale(json), json.at("currentInstances").count());
-    let found = setting(json, (id, "autoscale", AUTOSCALE_KEYS), label, read);
+    let found = setting(json, id, "autoscale", AUTOSCALE_KEYS, label, read);
     let Some((rules, shown)) = found else {
         return;
     };
@@ -32,17 +32,20 @@ pub fn apply(json: &Field<'_>, app: &mut App, current: Option<&App>) {
     let Some(rules) = rules else { return };
     let embedded = json.at("tepui").at("autoscale").at("instances");
     if shown.or(embedded.count()) == Some(app.instances) {
-        // The app was read and is sent back. That must not suspend it if it sleeps.
+        // The client is sending back what it read. A sleeping app shows 0 instances, which must not
+        // suspend it.
         app.instances = rules.bounded(current.map_or(app.instances, |one| one.instances));
     } else if app.instances > 0 && json.at("instances").is_missing() {
         app.instances = rules.bounded(app.instances);
     }
 }
 
-/// `None` if neither the key nor the label is given.
+/// Reads a setting from its key, or else from its label. Returns `None` if neither is given.
 fn setting<T>(
     json: &Field<'_>,
-    (id, key, keys): (&PathId, &str, &str),
+    id: &PathId,
+    key: &str,
+    keys: &str,
     label: Option<String>,
     read: impl Fn(&Field<'_>) -> T,
 ) -> Option<T> {
@@ -52,7 +55,7 @@ fn setting<T>(
     {
         return Some(read(&given));
     }
-    // Unknown keys are accepted, so definitions may have one of this name for another program.
+    // Only give a hint: unknown keys are accepted, so this key may be meant for another program.
     if !given.is_missing() {
         json.hint(
             id,
@@ -74,7 +77,8 @@ fn setting<T>(
     result
 }
 
-/// A misspelt key would silently leave an upgrade without its guard.
+/// Rejects unknown keys, because a typo would silently leave a rolling update without its
+/// safeguard.
 fn refuse_unknown(json: &Field<'_>, keys: &str) {
     let is_known = |key: &str| key == "currentInstances" || keys.split(", ").any(|one| one == key);
     for (_, field) in json.entries().filter(|(key, _)| !is_known(key)) {

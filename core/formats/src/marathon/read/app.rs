@@ -13,9 +13,9 @@ use tepui_workload::{Constraint, Fetch, Limit, ResourceLimits};
 /// is a label because clients keep labels when they read an app and send it back.
 pub const EVERY_AGENT_LABEL: &str = "TEPUI_EVERY_AGENT";
 
-/// What a definition refers to.
+/// The other definitions that reading an app depends on.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Surroundings<'a> {
+pub struct ReadContext<'a> {
     /// The definition that the request replaces or changes.
     pub current: Option<&'a App>,
     /// For an app within a group: the ids of all apps and groups of the request.
@@ -23,13 +23,13 @@ pub struct Surroundings<'a> {
 }
 
 /// Replaces the fields of `app` that the object has.
-pub fn apply(json: &Field<'_>, app: &mut App, around: Surroundings<'_>) {
+pub fn apply(json: &Field<'_>, app: &mut App, context: ReadContext<'_>) {
     let was_resident = app.is_resident();
     command(json, app);
     resources(json, app);
-    files(json, app, around.current);
+    files(json, app, context.current);
     if let Some(given) = json.at("container").object() {
-        // The old web interface removes a container by sending an empty one.
+        // Marathon's old web UI removes a container by sending an empty one.
         app.container = (!given.is_empty()).then(|| container::read(given));
         app.linux = container::linux(&given.at("linuxInfo").if_set());
         container::secrets(given, &mut app.secrets);
@@ -49,18 +49,19 @@ pub fn apply(json: &Field<'_>, app: &mut App, around: Surroundings<'_>) {
         &json.at("readinessChecks"),
         checks::readiness,
     );
-    network::apply(json, app, around.current);
+    network::apply(json, app, context.current);
     replace(&mut app.constraints, &json.at("constraints"), constraint);
     let id = app.id.clone();
     replace(&mut app.dependencies, &json.at("dependencies"), |item| {
-        dependency(item, &id, around.listed)
+        dependency(item, &id, context.listed)
     });
     labels(&json.at("labels"), app);
     if app.is_resident() && !was_resident {
-        (app.upgrade, app.unreachable) = (UpgradeStrategy::RESIDENT, UnreachableStrategy::Disabled);
+        app.upgrade = UpgradeStrategy::RESIDENT;
+        app.unreachable = UnreachableStrategy::Disabled;
     }
     policies(json, app);
-    adaptive::apply(json, app, around.current);
+    adaptive::apply(json, app, context.current);
     if !json.at("check").is_missing() {
         let given = json.at("check").if_set();
         app.check = checks::by_agent(&given, false, &checks::numbered_port);
@@ -81,7 +82,8 @@ fn replace<T>(list: &mut Vec<T>, field: &Field<'_>, read: impl Fn(&Field<'_>) ->
 fn command(json: &Field<'_>, app: &mut App) {
     let cmd = json.at("cmd");
     let args = json.at("args");
-    // Elsewhere `null` leaves a field as it is. Here it is the only way from one form to the other.
+    // Elsewhere `null` leaves a field unchanged. Here it clears the field, which is the only way to
+    // switch between `cmd` and `args`.
     let is_null = |key| {
         json.value()
             .get(key)
@@ -122,7 +124,7 @@ pub fn variables(env: &Field<'_>) -> (BTreeMap<String, String>, BTreeMap<String,
 }
 
 pub fn secrets(given: &Field<'_>, app: &mut App) {
-    // Clients send an empty list or text for no secrets, too.
+    // Clients also send an empty list or string to mean no secrets.
     if given.is_missing() {
         return;
     }
@@ -144,7 +146,7 @@ fn resources(json: &Field<'_>, app: &mut App) {
     app.cpus = scalar("cpus", app.cpus);
     app.mem = scalar("mem", app.mem);
     app.disk = scalar("disk", app.disk);
-    // Less would be rounded up to the minimum.
+    // Reject a smaller value, which would otherwise be rounded up to the minimum.
     let cpus = json.at("cpus").number();
     if cpus.is_some_and(|cpus| (0.0..0.001).contains(&cpus)) && !json.is_lenient() {
         json.at("cpus").invalid("must be at least 0.001");
@@ -183,18 +185,20 @@ fn files(json: &Field<'_>, app: &mut App, current: Option<&App>) {
             .map(|uri| Fetch::of_uri(uri))
             .collect()
     };
-    let given = lists(
-        (&uris, old),
-        (&fetch, |list| {
-            list.objects().map(|item| file(&item)).collect()
-        }),
-    );
+    let (old_value, new_value) = lists(&uris, old, &fetch, |list| {
+        list.objects().map(|item| file(&item)).collect()
+    });
     let agree = |one: &Vec<Fetch>, other: &Vec<Fetch>| {
         one.iter()
             .map(|file| &file.uri)
             .eq(other.iter().map(|file| &file.uri))
     };
-    match either(given, current.map(|current| &current.fetch), agree) {
+    match either(
+        old_value,
+        new_value,
+        current.map(|current| &current.fetch),
+        agree,
+    ) {
         Ok(Some(files)) => app.fetch = files,
         Ok(None) => {}
         Err(_) => uris.invalid("You cannot specify both uris and fetch fields"),
@@ -202,7 +206,8 @@ fn files(json: &Field<'_>, app: &mut App, current: Option<&App>) {
     // Marathon 1.4 copies these files to a store of its own, from which tasks fetch them.
     let stored: Vec<Fetch> = old(&json.at("storeUrls").if_set());
     let known: BTreeSet<String> = app.fetch.iter().map(|file| file.uri.clone()).collect();
-    (app.fetch).extend(stored.into_iter().filter(|file| !known.contains(&file.uri)));
+    app.fetch
+        .extend(stored.into_iter().filter(|file| !known.contains(&file.uri)));
 }
 
 pub fn constraint(item: &Field<'_>) -> Option<Constraint> {
@@ -213,8 +218,9 @@ pub fn constraint(item: &Field<'_>) -> Option<Constraint> {
         .ok()
 }
 
-/// Marathon resolves `../db` from the app if it is posted alone, and from its group if it is posted
-/// in one. Users expect either, so within a group the one that names something is used.
+/// Resolves a dependency. Marathon resolves `../db` from the app if it is posted alone, and from
+/// its group if it is posted in one. Users expect either, so within a group this picks the result
+/// that matches something.
 fn dependency(item: &Field<'_>, app: &PathId, listed: Option<&BTreeSet<PathId>>) -> Option<PathId> {
     let text = item.text()?;
     let from_group = app.parent().unwrap_or_else(PathId::root).join(text);
@@ -223,7 +229,7 @@ fn dependency(item: &Field<'_>, app: &PathId, listed: Option<&BTreeSet<PathId>>)
         id.as_ref()
             .is_ok_and(|id| listed.is_some_and(|listed| listed.contains(id)))
     };
-    // An app has no members, so `db` can only be a neighbour.
+    // An app has no members, so `db` can only be a sibling.
     let starts_at_app = text.starts_with("..")
         && (listed.is_none()
             || from_group.is_err()
@@ -253,15 +259,20 @@ fn policies(json: &Field<'_>, app: &mut App) {
     strategies(json, "upgradeStrategy", app);
 }
 
-/// Apps and pods have other keys for the first and the longest delay.
+/// Reads the backoff. `first` and `max` are the keys of the delays, which differ between apps and
+/// pods.
 pub fn backoff(json: &Field<'_>, [first, max]: [&str; 2], app: &mut App) {
     let backoff = &mut app.backoff;
     backoff.first = json.at(first).seconds().unwrap_or(backoff.first);
-    backoff.factor = (json.at("backoffFactor").ratio(1e6)).unwrap_or(backoff.factor);
+    backoff.factor = json
+        .at("backoffFactor")
+        .ratio(1e6)
+        .unwrap_or(backoff.factor);
     backoff.max = json.at(max).seconds().unwrap_or(backoff.max);
 }
 
-/// Apps and pods have other keys for the strategy of upgrades.
+/// Reads the strategies. `upgrade` is the key of the upgrade strategy, which differs between apps
+/// and pods.
 pub fn strategies(json: &Field<'_>, upgrade: &str, app: &mut App) {
     let selections = [
         ("YOUNGEST_FIRST", KillSelection::YoungestFirst),
@@ -272,9 +283,10 @@ pub fn strategies(json: &Field<'_>, upgrade: &str, app: &mut App) {
         .choice(&selections)
         .unwrap_or(app.kill_selection);
     if let Some(strategy) = json.at(upgrade).object() {
-        let default = match app.is_resident() {
-            true => UpgradeStrategy::RESIDENT,
-            false => UpgradeStrategy::DEFAULT,
+        let default = if app.is_resident() {
+            UpgradeStrategy::RESIDENT
+        } else {
+            UpgradeStrategy::DEFAULT
         };
         let share = |key, default| strategy.at(key).ratio(1.0).unwrap_or(default);
         app.upgrade = UpgradeStrategy {
@@ -290,7 +302,7 @@ pub fn strategies(json: &Field<'_>, upgrade: &str, app: &mut App) {
         let disabled = strategy.choice(&[("disabled", UnreachableStrategy::Disabled)]);
         app.unreachable = disabled.unwrap_or(app.unreachable);
     } else if strategy.object().is_some() {
-        // The second names are those of the first releases of 1.4.
+        // The alternative keys are those of the first Marathon 1.4 releases.
         let seconds = |key, old| strategy.at(key).seconds().or(strategy.at(old).seconds());
         let inactive = seconds("inactiveAfterSeconds", "unreachableInactiveAfterSeconds");
         let expunge = seconds("expungeAfterSeconds", "unreachableExpungeAfterSeconds");
@@ -303,9 +315,12 @@ pub fn strategies(json: &Field<'_>, upgrade: &str, app: &mut App) {
 
 pub fn limits(json: &Field<'_>) -> ResourceLimits {
     json.object();
-    let limit = |field: Field<'_>| match field.value().is_string() {
-        true => field.choice(&[("unlimited", Limit::Unlimited)]),
-        false => field.amount().map(Limit::AtMost),
+    let limit = |field: Field<'_>| {
+        if field.value().is_string() {
+            field.choice(&[("unlimited", Limit::Unlimited)])
+        } else {
+            field.amount().map(Limit::AtMost)
+        }
     };
     ResourceLimits {
         cpus: limit(json.at("cpus")),

@@ -1,6 +1,6 @@
 //! Reads the bodies of requests as changes for the scheduler.
 
-use super::app::{self, Surroundings};
+use super::app::{self, ReadContext};
 use super::{Field, Problems, pod};
 use crate::Hints;
 use crate::marathon::{Error, Mismatch};
@@ -48,7 +48,7 @@ pub fn new_app(body: &Value, hints: &mut Hints) -> Result<(PathId, AppChange), E
     let mut app = App::new(PathId::root());
     if json.object().is_some() {
         app.id = id(&json, &PathId::root());
-        app::apply(&json, &mut app, Surroundings::default());
+        app::apply(&json, &mut app, ReadContext::default());
     }
     problems.move_hints(hints);
     problems.or((app.id.clone(), AppChange::Replace(Arc::new(app))))
@@ -91,9 +91,10 @@ pub fn group_change(
     json.object();
     // `POST` names the parent in the URL. `PUT /v2/groups` with an id must not empty the root.
     let names_group = !json.at("id").is_missing() && (mode == Mode::Create || path.is_root());
-    let id = match names_group {
-        true => id(&json, path),
-        false => path.clone(),
+    let id = if names_group {
+        id(&json, path)
+    } else {
+        path.clone()
     };
     let has_members = ["apps", "groups", "pods"]
         .iter()
@@ -131,7 +132,7 @@ pub(super) fn id(json: &Field<'_>, group: &PathId) -> PathId {
     id.unwrap_or_else(|| group.clone())
 }
 
-/// The version to return to, if the object names one.
+/// Returns the version to revert to, if the object specifies one.
 pub(super) fn version(json: &Field<'_>) -> Option<Version> {
     let field = json.at("version");
     let version = Version::parse(field.text()?);
@@ -163,7 +164,8 @@ fn list_ids(json: &Field<'_>, group: &PathId, listed: &mut BTreeSet<PathId>) {
     }
 }
 
-/// serde_json limits the depth of documents, and so that of this recursion.
+/// Reads a group recursively. serde_json limits the depth of documents, and therefore of this
+/// recursion.
 fn group(json: &Field<'_>, own: PathId, listed: &BTreeSet<PathId>) -> GroupUpdate {
     // Marathon ignores this list in requests, and its clients send an empty one for any group.
     let pods = json.at("pods").if_set();
@@ -172,14 +174,18 @@ fn group(json: &Field<'_>, own: PathId, listed: &BTreeSet<PathId>) -> GroupUpdat
         let mut app = App::new(id(&item, &own));
         let current = None;
         let listed = Some(listed);
-        app::apply(&item, &mut app, Surroundings { current, listed });
+        app::apply(&item, &mut app, ReadContext { current, listed });
         app
     };
     let inner = |item: Field<'_>| group(&item, id(&item, &own), listed);
     let dependency = |item: Field<'_>| {
         let text = item.text()?;
-        // A group cannot depend on its own members, so `db` can only be a neighbour.
-        let start = own.parent().filter(|_| !text.starts_with(".."));
+        // A group cannot depend on its own members, so `db` can only be a sibling.
+        let start = if text.starts_with("..") {
+            None
+        } else {
+            own.parent()
+        };
         let id = start.as_ref().unwrap_or(&own).join(text);
         id.map_err(|error| item.invalid(error.to_string())).ok()
     };

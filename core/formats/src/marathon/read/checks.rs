@@ -59,8 +59,8 @@ pub fn exec(json: &Field<'_>) -> (Option<String>, Vec<String>) {
     (command.at("shell").string(), command.at("argv").strings())
 }
 
-/// A check in the form with `http`, `tcp` or `exec`: a `check`, or the `healthCheck` of a pod's
-/// container. Only the latter `has_verdict`.
+/// Reads a check in the form with `http`, `tcp` or `exec`: a `check`, or the `healthCheck` of a
+/// pod's container. `has_verdict` is set only for the latter.
 pub fn by_agent(json: &Field<'_>, has_verdict: bool, port: PortReader<'_>) -> Option<HealthCheck> {
     json.object()?;
     let mut check = HealthCheck::default();
@@ -115,12 +115,13 @@ pub fn readiness(json: &Field<'_>) -> Option<ReadinessCheck> {
             .at("timeoutSeconds")
             .seconds()
             .unwrap_or(default.timeout),
-        statuses: match statuses.is_empty() {
-            true => default.statuses,
-            false => statuses
+        statuses: if statuses.is_empty() {
+            default.statuses
+        } else {
+            statuses
                 .items()
                 .filter_map(|code| code.whole(999))
-                .collect(),
+                .collect()
         },
         preserve_last_response: json.at("preserveLastResponse").flag().unwrap_or(false),
     })

@@ -64,7 +64,9 @@ pub fn secrets(json: &Field<'_>, secrets: &mut Secrets) {
     };
     secrets.files = json.at("volumes").objects().filter_map(file).collect();
     let login = json.at("docker").at("pullConfig").if_set();
-    secrets.pull_config = (login.object()).and_then(|one| one.at("secret").required().string());
+    secrets.pull_config = login
+        .object()
+        .and_then(|one| one.at("secret").required().string());
 }
 
 pub fn linux(json: &Field<'_>) -> LinuxInfo {

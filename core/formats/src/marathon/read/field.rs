@@ -30,8 +30,8 @@ pub struct Problems {
 }
 
 impl Problems {
-    /// For reading that converts between strings and numbers, rounds fractions up, and takes
-    /// empty or missing values as defaults.
+    /// Creates a lenient reader, which converts between strings and numbers, rounds fractions up,
+    /// and treats empty or missing values as defaults.
     pub(super) fn lenient() -> Problems {
         Problems {
             is_lenient: true,
@@ -77,13 +77,15 @@ impl Problems {
     pub fn or<T>(&self, read: T) -> Result<T, Error> {
         let wrong_types = self.wrong_types.take();
         let invalid = self.invalid.take();
-        // The defaults in place of wrong values may break rules that the client did not break.
+        // Report wrong types first: the defaults that replaced those values may break rules that
+        // the client did not break.
         if !wrong_types.is_empty() {
             return Err(Error::WrongTypes(wrong_types));
         }
-        match invalid.is_empty() {
-            true => Ok(read),
-            false => Err(Error::Invalid(invalid)),
+        if invalid.is_empty() {
+            Ok(read)
+        } else {
+            Err(Error::Invalid(invalid))
         }
     }
 }
@@ -138,7 +140,7 @@ impl<'a> Field<'a> {
         self.value.is_null()
     }
 
-    /// Whether it is missing, or an empty text, list or object.
+    /// Whether the value is missing, or is an empty string, list or object.
     pub fn is_empty(&self) -> bool {
         match self.value {
             Value::Null => true,
@@ -184,7 +186,7 @@ impl<'a> Field<'a> {
         self.text().map(str::to_owned)
     }
 
-    /// An empty text counts as missing.
+    /// Reads a string, and treats an empty one as missing.
     pub fn name(&self) -> Option<String> {
         self.string().filter(|text| !text.is_empty())
     }
@@ -227,7 +229,7 @@ impl<'a> Field<'a> {
         Scalar::from_f64(self.within(0.0, 1e12)?).ok()
     }
 
-    /// A whole number from 0 on.
+    /// Reads a non-negative whole number.
     pub fn count(&self) -> Option<u32> {
         self.whole(u32::MAX)
     }
@@ -247,7 +249,7 @@ impl<'a> Field<'a> {
         self.whole(u32::from(u16::MAX))
     }
 
-    /// The meaning of a text that must be one of `choices`, in any case.
+    /// Reads a string that must be one of `choices`, ignoring case, and returns its value.
     pub fn choice<T: Copy>(&self, choices: &[(&str, T)]) -> Option<T> {
         let text = self.text()?;
         let found = choices
@@ -272,9 +274,10 @@ impl<'a> Field<'a> {
             .map(|(index, value)| {
                 let item = Field {
                     value,
-                    path: match self.path.is_empty() {
-                        true => format!("/({index})"),
-                        false => format!("{}({index})", self.path),
+                    path: if self.path.is_empty() {
+                        format!("/({index})")
+                    } else {
+                        format!("{}({index})", self.path)
                     },
                     problems: self.problems,
                 };
@@ -299,7 +302,7 @@ impl<'a> Field<'a> {
         keys.map(|key| (key.as_str(), self.at(key)))
     }
 
-    /// An object whose values are texts.
+    /// Reads an object whose values are strings.
     pub fn texts_by_name(&self) -> BTreeMap<String, String> {
         self.entries()
             .filter_map(|(key, value)| Some((key.to_owned(), value.required().string()?)))

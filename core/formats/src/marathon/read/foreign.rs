@@ -1,6 +1,6 @@
-//! Reads what another scheduler may have accepted, for tools that must not refuse it.
+//! Reads definitions that another scheduler may have accepted, for tools that must not reject them.
 
-use super::app::{self, Surroundings};
+use super::app::{self, ReadContext};
 use super::{AUTOSCALE_LABEL, Problems, checks, network, pod};
 use alloc::vec::Vec;
 use serde_json::Value;
@@ -9,7 +9,7 @@ use tepui_services::{App, PathId, Problem};
 /// All that could be read of an app or a pod.
 #[derive(Clone, Debug)]
 pub struct Lenient {
-    /// It has defaults in place of invalid values. Its id is not read, and is that of the root.
+    /// The app, with defaults in place of invalid values. Its id is not read, and is the root path.
     pub app: App,
     /// What could not be read. The caller decides which of these matter.
     pub problems: Vec<Problem>,
@@ -25,7 +25,7 @@ pub fn lenient(definition: &Value) -> Lenient {
     let json = problems.root(definition);
     let mut app = App::new(PathId::root());
     if json.at("containers").is_empty() {
-        app::apply(&json, &mut app, Surroundings::default());
+        app::apply(&json, &mut app, ReadContext::default());
     } else {
         app = pod::read(&json, app.id);
     }
@@ -48,14 +48,14 @@ pub struct Shown {
     pub is_suspended: bool,
 }
 
-/// Reads an app as its scheduler runs it. That scheduler may be a Marathon of any version, so what
-/// this one would add to a definition or drop from it is not applied.
+/// Reads an app exactly as its scheduler runs it. That may be any version of Marathon, so Tepui's
+/// own defaults and omissions are not applied.
 #[must_use]
 pub fn shown(answer: &Value) -> Shown {
     let problems = Problems::lenient();
     let json = problems.root(answer);
     let mut app = App::new(PathId::root());
-    app::apply(&json, &mut app, Surroundings::default());
+    app::apply(&json, &mut app, ReadContext::default());
     app.labels = json.at("labels").texts_by_name();
     app.ports = network::shown_ports(&json);
     let listed = json.at("healthChecks");

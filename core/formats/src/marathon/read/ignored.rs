@@ -5,7 +5,8 @@ use alloc::vec::Vec;
 use tepui_services::{App, HealthCheck, HealthProtocol};
 use tepui_workload::{ContainerKind, Network};
 
-/// Call it when all other fields of `app` are read.
+/// Removes the ignored settings from `app`, each with a hint. Call this after all other fields were
+/// read.
 pub fn drop_from(json: &Field<'_>, app: &mut App) {
     let id = app.id.clone();
     let say = |holds: bool, text: &str| {
@@ -60,7 +61,8 @@ pub fn drop_from(json: &Field<'_>, app: &mut App) {
             );
         }
     }
-    // A request that only scales the app need not repeat them.
+    // Repeat these hints only if the request contains the container, and not when it only scales
+    // the app.
     if !json.at("container").is_missing() {
         let mut mapped = app.ports.iter().filter(|port| port.host_port.is_some());
         let maps_ports = app.network != Network::Host && mapped.next().is_some();
@@ -68,13 +70,13 @@ pub fn drop_from(json: &Field<'_>, app: &mut App) {
     }
 }
 
-/// Mesos runs one check for each task. Marathon lets an app have more if they are commands or
-/// repetitions. Returns whether any was dropped.
+/// Drops all but the first agent health check, because Mesos runs one for each task. Marathon
+/// allows more if they are commands or duplicates. Returns whether any was dropped.
 fn drop_further_checks(checks: &mut Vec<HealthCheck>) -> bool {
     let by_agent = checks.iter().filter(|check| check.protocol.is_by_agent());
     let mut probes = by_agent.filter(|check| check.protocol != HealthProtocol::Command);
     let first = probes.next();
-    // The scheduler refuses these.
+    // Keep checks that differ, so that the scheduler rejects the app.
     if probes.any(|other| Some(other) != first) {
         return false;
     }

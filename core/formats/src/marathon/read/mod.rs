@@ -26,13 +26,14 @@ pub use update::{AppPatch, AppUpdate, app_update};
 use alloc::format;
 use alloc::vec::Vec;
 
-/// The value of a field that has an old and a new spelling, such as `uris` and `fetch`.
+/// Chooses the value of a field that has an old and a new spelling, such as `uris` and `fetch`.
 ///
-/// Answers contain both. A client that reads an app, changes one spelling and sends everything back
-/// means the changed one. `Err` has the new spelling, if both differ from each other and from
-/// `current`.
+/// Responses contain both. A client that reads an app, changes one spelling and sends everything
+/// back means the changed one. If both differ from each other and from `current`, returns `Err`
+/// with the new spelling.
 fn either<T>(
-    (old, new): (Option<T>, Option<T>),
+    old: Option<T>,
+    new: Option<T>,
     current: Option<&T>,
     agree: impl Fn(&T, &T) -> bool,
 ) -> Result<Option<T>, T> {
@@ -50,19 +51,21 @@ fn either<T>(
 /// Reads two spellings of a list. An empty list does not count beside one with items:
 /// marathon-python sends `[]` for all lists that are not set.
 fn lists<T>(
-    old: (&Field<'_>, impl FnOnce(&Field<'_>) -> Vec<T>),
-    new: (&Field<'_>, impl FnOnce(&Field<'_>) -> Vec<T>),
+    old: &Field<'_>,
+    read_old: impl FnOnce(&Field<'_>) -> Vec<T>,
+    new: &Field<'_>,
+    read_new: impl FnOnce(&Field<'_>) -> Vec<T>,
 ) -> (Option<Vec<T>>, Option<Vec<T>>) {
     let counts = |one: &Field<'_>, other: &Field<'_>| {
         !one.is_missing() && (!one.is_empty() || other.is_empty())
     };
     (
-        counts(old.0, new.0).then(|| old.1(old.0)),
-        counts(new.0, old.0).then(|| new.1(new.0)),
+        counts(old, new).then(|| read_old(old)),
+        counts(new, old).then(|| read_new(new)),
     )
 }
 
-/// Refuses a field that is set.
+/// Rejects a field if it is set, and suggests `instead`.
 fn unsupported(field: &Field<'_>, instead: &str) {
     if !field.is_empty() && *field.value() != false {
         field.invalid(format!("is not supported: {instead}"));

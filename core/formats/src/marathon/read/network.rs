@@ -28,8 +28,8 @@ const DEFAULT_PORT_NAME: &str = "default";
 /// and readiness checks must be read already.
 pub fn apply(json: &Field<'_>, app: &mut App, current: Option<&App>) {
     read(json, app, current);
-    // Marathon has a default mapping, and names its default port. Here only an app that needs them
-    // gets them.
+    // Marathon always adds a default mapping and names the default port. Tepui does so only for an
+    // app that needs them.
     let needs_port =
         |check: &HealthCheck| check.protocol != HealthProtocol::Command && check.port.is_none();
     let mut readiness = app.readiness_checks.iter();
@@ -47,8 +47,14 @@ pub fn apply(json: &Field<'_>, app: &mut App, current: Option<&App>) {
 
 fn read(json: &Field<'_>, app: &mut App, current: Option<&App>) {
     let was_host = app.network == Network::Host;
-    let given = (old_network(json), new_network(&json.at("networks")));
-    match either(given, current.map(|current| &current.network), same_network) {
+    let old_value = old_network(json);
+    let new_value = new_network(&json.at("networks"));
+    match either(
+        old_value,
+        new_value,
+        current.map(|current| &current.network),
+        same_network,
+    ) {
         Ok(Some(network)) => app.network = network,
         Ok(None) => {}
         Err(network) => {
@@ -62,7 +68,7 @@ fn read(json: &Field<'_>, app: &mut App, current: Option<&App>) {
     app.require_ports = json.at("requirePorts").flag().unwrap_or(app.require_ports);
     let mappings = mappings(json, app, current);
     if app.network == Network::Host {
-        // Mappings that are unchanged are left over from the answer that the client has edited.
+        // Unchanged mappings are left over from the response that the client edited.
         let is_left_over = |ports: &Vec<Port>| current.is_some_and(|own| own.ports == *ports);
         if mappings.is_some_and(|ports| !ports.is_empty() && !is_left_over(&ports)) {
             let text = "portMappings is ignored, because the app is on the host's network: use \
@@ -201,7 +207,7 @@ fn port(json: &Field<'_>) -> Port {
     }
 }
 
-/// With one network there is no choice, so the names are not stored.
+/// Reads a port's `networkNames`. With only one network there is no choice, so they are not stored.
 pub fn network_names(port: &Field<'_>, network: &Network) -> Vec<String> {
     match network {
         Network::Named(all) if all.len() > 1 => port.at("networkNames").if_set().strings(),
@@ -218,7 +224,8 @@ fn mapping(json: &Field<'_>) -> Port {
     }
 }
 
-/// The ports in an answer. The scheduler has applied its own defaults, so none are added.
+/// Reads the ports from an API response. The scheduler has already applied its defaults, so none
+/// are added.
 pub fn shown_ports(json: &Field<'_>) -> Vec<Port> {
     let container = json.at("container");
     for list in [
@@ -250,8 +257,8 @@ fn mappings(json: &Field<'_>, app: &App, current: Option<&App>) -> Option<Vec<Po
     let container = json.at("container");
     let old = container.at("docker").at("portMappings");
     let new = container.at("portMappings");
-    let given = lists((&old, read), (&new, read));
-    either(given, current.map(|own| &own.ports), Vec::eq).unwrap_or_else(|ports| {
+    let (old_value, new_value) = lists(&old, read, &new, read);
+    either(old_value, new_value, current.map(|own| &own.ports), Vec::eq).unwrap_or_else(|ports| {
         new.conflict(
             "must agree with container.docker.portMappings: give only one",
             ports,
@@ -284,11 +291,12 @@ fn same_numbers(one: &[Port], other: &[Port]) -> bool {
 fn definitions(json: &Field<'_>, current: Option<&App>) -> Option<Vec<Port>> {
     let old = json.at("ports");
     let new = json.at("portDefinitions");
-    let given = lists((&old, numbers), (&new, port_definitions));
-    if let (Some(ports), None) = &given {
+    let (old_value, new_value) = lists(&old, numbers, &new, port_definitions);
+    if let (Some(ports), None) = (&old_value, &new_value) {
         let mut fixed: Vec<u16> = ports.iter().map(|port| port.service_port).collect();
         fixed.sort_unstable();
-        // The scheduler would report it for `portDefinitions`, which the client did not send.
+        // Report duplicates here: the scheduler would report them under `portDefinitions`, which
+        // the client did not send.
         if fixed
             .windows(2)
             .any(|pair| pair[0] != 0 && pair[0] == pair[1])
@@ -297,17 +305,17 @@ fn definitions(json: &Field<'_>, current: Option<&App>) -> Option<Vec<Port>> {
         }
     }
     let agree = |one: &Vec<Port>, other: &Vec<Port>| same_numbers(one, other);
-    either(given, current.map(|own| &own.ports), agree).unwrap_or_else(|ports| {
+    either(old_value, new_value, current.map(|own| &own.ports), agree).unwrap_or_else(|ports| {
         old.conflict("You cannot specify both ports and port definitions", ports)
     })
 }
 
-/// Off the host's network, Marathon keeps only the number of `ports` or `portDefinitions`: the app
-/// gets at least as many mappings.
+/// Handles `ports` and `portDefinitions` outside the host's network. Like Marathon, keeps only
+/// their count: the app gets at least that many mappings.
 fn drop_definitions(json: &Field<'_>, app: &mut App, current: Option<&App>) {
     let old = json.at("ports");
     let new = json.at("portDefinitions");
-    let (old, new) = lists((&old, numbers), (&new, port_definitions));
+    let (old, new) = lists(&old, numbers, &new, port_definitions);
     // Answers repeat the service ports of mappings in both, as Marathon 1.4 does.
     let are_news = |ports: &Vec<Port>| {
         let mut known = current.into_iter().chain([&*app]);

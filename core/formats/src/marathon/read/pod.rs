@@ -39,7 +39,8 @@ pub fn read(json: &Field<'_>, id: PathId) -> App {
     };
     pod.shares_limits = json.at("legacySharedCgroups").flag().unwrap_or(false);
     app.pod = Some(Box::new(pod));
-    // It moves the default number of instances into the bounds, but not one that is given.
+    // This clamps the default number of instances to the autoscaling bounds, but not an explicit
+    // one.
     adaptive::apply(json, &mut app, None);
     if let Some(scaling) = json.at("scaling").object() {
         scaling.at("kind").choice(&[("fixed", ())]);
@@ -71,7 +72,9 @@ fn member(json: &Field<'_>, app: &mut App) -> PodContainer {
         own.image = image.at("id").required().string();
         own.force_pull = image.at("forcePull").flag().unwrap_or(false);
         let login = image.at("pullConfig").if_set();
-        own.pull_config = (login.object()).and_then(|one| one.at("secret").required().string());
+        own.pull_config = login
+            .object()
+            .and_then(|one| one.at("secret").required().string());
     }
     own.user = json.at("user").string();
     (own.env, own.secret_variables) = app::variables(&json.at("environment"));
@@ -153,11 +156,11 @@ fn volume(json: &Field<'_>, app: &mut App) -> PodVolume {
         (Some(path), None, None) => PodVolumeSource::Host(path),
         (None, Some(alias), None) => PodVolumeSource::Secret(alias),
         (None, None, Some(space)) => {
-            let around = app.container.get_or_insert_with(|| Container {
+            let context = app.container.get_or_insert_with(|| Container {
                 kind: ContainerKind::Mesos,
                 ..Container::default()
             });
-            around.volumes.push(Volume {
+            context.volumes.push(Volume {
                 container_path: name.clone(),
                 read_only: false,
                 source: VolumeSource::Persistent(container::disk_space(space)),
@@ -179,7 +182,8 @@ fn scheduling(json: &Field<'_>, app: &mut App) {
         part.object();
     }
     if app.is_resident() {
-        (app.upgrade, app.unreachable) = (UpgradeStrategy::RESIDENT, UnreachableStrategy::Disabled);
+        app.upgrade = UpgradeStrategy::RESIDENT;
+        app.unreachable = UnreachableStrategy::Disabled;
     }
     app::backoff(&backoff, ["backoff", "maxLaunchDelay"], app);
     app::strategies(json, "upgrade", app);

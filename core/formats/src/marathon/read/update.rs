@@ -1,6 +1,6 @@
 //! Reads the update of an app, whose result depends on the app's current definition.
 
-use super::app::{self, Surroundings};
+use super::app::{self, ReadContext};
 use super::{Field, Problems, change};
 use crate::Hints;
 use alloc::vec;
@@ -11,7 +11,7 @@ use tepui_services::{App, PathId, Problem, Version};
 /// One app of a `PUT` or `PATCH`.
 #[derive(Clone, Debug)]
 pub enum AppUpdate {
-    /// Returns to an earlier version.
+    /// Reverts the app to an earlier version.
     Revert(Version),
     /// Sets fields.
     Patch(AppPatch),
@@ -25,8 +25,8 @@ pub struct AppPatch {
     is_partial: bool,
 }
 
-/// `path` is the id in the URL, which wins over that of the body. If `is_partial`, missing fields
-/// keep their values.
+/// Reads the update of one app. `path` is the id in the URL, which takes precedence over the
+/// body's. If `is_partial` is set, missing fields keep their values.
 pub fn app_update(json: &Field<'_>, path: Option<PathId>, is_partial: bool) -> (PathId, AppUpdate) {
     json.object();
     let id = path.unwrap_or_else(|| change::id(json, &PathId::root()));
@@ -39,9 +39,9 @@ pub fn app_update(json: &Field<'_>, path: Option<PathId>, is_partial: bool) -> (
     if !is_whole && let Some(version) = change::version(json) {
         return (id, AppUpdate::Revert(version));
     }
-    // Types do not depend on the current definition, and they have an error of their own. Rules do:
-    // they are checked when the patch is applied.
-    json.check_types(|json| app::apply(json, &mut App::new(id.clone()), Surroundings::default()));
+    // Check types now, because they do not depend on the current definition and have their own
+    // error. The other rules are checked when the patch is applied.
+    json.check_types(|json| app::apply(json, &mut App::new(id.clone()), ReadContext::default()));
     let patch = AppPatch {
         id: id.clone(),
         body: json.value().clone(),
@@ -64,7 +64,7 @@ impl AppPatch {
         let json = problems.root(&self.body);
         if app.pod.is_none() {
             let listed = None;
-            app::apply(&json, &mut app, Surroundings { current, listed });
+            app::apply(&json, &mut app, ReadContext { current, listed });
         } else if self.only_scales() {
             app.instances = json.at("instances").count().unwrap_or(app.instances);
         } else {

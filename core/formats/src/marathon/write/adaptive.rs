@@ -7,11 +7,13 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use tepui_services::{App, Autoscale, Ratio, Rollout};
 
-/// The labels, and the two settings: as keys `with_tepui`, and otherwise as further labels.
+/// Writes the labels, `rollout` and `autoscale`. The two settings are keys if `with_tepui` is set,
+/// and additional labels otherwise.
 pub fn labels_and_settings(json: &mut Object<'_>, app: &App, instances: u32, with_tepui: bool) {
     let guards = Some(&app.rollout).filter(|rules| **rules != Rollout::default());
     let mut labels = Cow::Borrowed(&app.labels);
-    // The label is the only spelling of this setting. An app that a program has built may lack it.
+    // The label is the only JSON form of this setting, and an app that was built in code may lack
+    // it.
     if app.every_agent && !labels.contains_key(EVERY_AGENT_LABEL) {
         labels
             .to_mut()

@@ -17,7 +17,8 @@ pub fn definition(json: &mut Object<'_>, definition: &Definition) {
     shown(json, definition, definition.app.instances, false);
 }
 
-/// The same with the instances that the app should have now, and with or without `embed=tepui`.
+/// Like [`definition`], but with the app's current number of instances, and with or without
+/// `embed=tepui`.
 pub fn shown(json: &mut Object<'_>, definition: &Definition, instances: u32, with_tepui: bool) {
     keys(json, &definition.app, instances, with_tepui);
     version(json, definition);
@@ -26,7 +27,8 @@ pub fn shown(json: &mut Object<'_>, definition: &Definition, instances: u32, wit
     }
 }
 
-/// An app in the queue. There, DC/OS' command line fails on `"acceptedResourceRoles": null`.
+/// Writes an app for the launch queue, where the DC/OS command line fails on
+/// `"acceptedResourceRoles": null`.
 pub fn queued(json: &mut Object<'_>, definition: &Definition) {
     keys(json, &definition.app, definition.app.instances, false);
     version(json, definition);
@@ -37,7 +39,7 @@ pub(crate) fn unversioned(json: &mut Object<'_>, app: &App) {
 }
 
 fn keys(json: &mut Object<'_>, app: &App, instances: u32, with_tepui: bool) {
-    // Without `..`, so that a new field does not compile until it is written.
+    // No `..` here, so that a new field does not compile until it is written.
     let App {
         id,
         cmd,
@@ -54,34 +56,34 @@ fn keys(json: &mut Object<'_>, app: &App, instances: u32, with_tepui: bool) {
         fetch,
         dependencies,
         instances: _,
-        // In `checks`.
+        // Written by `checks`.
         health_checks: _,
         readiness_checks: _,
-        // In `container_and_ports`.
+        // Written by `container_and_ports`.
         container: _,
         network: _,
         ports: _,
         require_ports: _,
         linux: _,
         disk_constraints: _,
-        // In `labels_and_settings`.
+        // Written by `labels_and_settings`.
         labels: _,
         every_agent: _,
         rollout: _,
         autoscale: _,
-        // In `secrets_and_roles`.
+        // Written by `secrets_and_roles`.
         secrets: _,
         limits: _,
         check: _,
         role: _,
         accepted_roles: _,
-        // In `policies`.
+        // Written by `policies`.
         backoff: _,
         upgrade: _,
         kill_selection: _,
         unreachable: _,
         kill_grace: _,
-        // The scheduler derives the first from `role`, and a pod has its own writer.
+        // The scheduler derives `has_group_role` from `role`, and a pod has its own writer.
         has_group_role: _,
         pod: _,
     } = app;
@@ -118,7 +120,7 @@ fn files(json: &mut Object<'_>, fetch: &[Fetch]) {
     json.empty_list("storeUrls");
 }
 
-/// Also writes the limits and the check, which lie between them.
+/// Writes the secrets and roles, and also the limits and the check, whose keys come between them.
 fn secrets_and_roles(json: &mut Object<'_>, app: &App) {
     secrets(json, app);
     limits(json, app.limits);
@@ -206,14 +208,15 @@ pub(super) fn by_agent(json: &mut Object<'_>, check: &HealthCheck, port: &dyn Fn
     json.put("delaySeconds", Number::seconds(check.delay));
 }
 
-/// `secret` has the alias for each variable that is a secret.
+/// Writes the environment variables. `secret` contains the alias for each variable that is a
+/// secret.
 pub(super) fn variables(
     json: &mut Object<'_>,
     key: &'static str,
     plain: &BTreeMap<String, String>,
     secret: &BTreeMap<String, String>,
 ) {
-    // Most apps need no tree of values.
+    // Fast path: without secrets, no `Value` tree is needed.
     if secret.is_empty() {
         return json.put(key, plain);
     }
@@ -233,16 +236,18 @@ fn policies(json: &mut Object<'_>, app: &App) {
         app.kill_grace.map(Number::seconds),
     );
     strategies(json, "upgradeStrategy", app);
-    match app.is_resident() {
-        false => json.null("residency"),
-        true => json.object("residency", |json| {
+    if app.is_resident() {
+        json.object("residency", |json| {
             json.put("relaunchEscalationTimeoutSeconds", 3600);
             json.put("taskLostBehavior", "WAIT_FOREVER");
-        }),
+        })
+    } else {
+        json.null("residency")
     }
 }
 
-/// Apps and pods have other keys for the strategy of upgrades.
+/// Writes the strategies. `upgrade` is the key of the upgrade strategy, which differs between apps
+/// and pods.
 pub(super) fn strategies(json: &mut Object<'_>, upgrade: &'static str, app: &App) {
     json.object(upgrade, |json| {
         let strategy = app.upgrade;
@@ -289,9 +294,10 @@ pub fn health_check(json: &mut Object<'_>, check: &HealthCheck) {
     json.put("intervalSeconds", Number::seconds(check.interval));
     json.put("timeoutSeconds", Number::seconds(check.timeout));
     json.put("maxConsecutiveFailures", check.max_consecutive_failures);
-    match check.protocol.is_by_agent() {
-        true => json.put("delaySeconds", Number::seconds(check.delay)),
-        false => json.put("ignoreHttp1xx", check.ignore_http_1xx),
+    if check.protocol.is_by_agent() {
+        json.put("delaySeconds", Number::seconds(check.delay))
+    } else {
+        json.put("ignoreHttp1xx", check.ignore_http_1xx)
     }
 }
 

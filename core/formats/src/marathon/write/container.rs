@@ -40,7 +40,7 @@ fn ports(json: &mut Object<'_>, app: &App) {
         }),
         _ => json.null("ipAddress"),
     }
-    // Bamboo reads `ports` on every network.
+    // The load balancer Bamboo reads `ports`, whatever the network is.
     json.values("ports", app.service_ports());
     json.objects("portDefinitions", &app.ports, |json, port| {
         json.put("port", port.service_port);

@@ -57,7 +57,7 @@ impl Object<'_> {
     /// A key with any value.
     pub fn put(&mut self, key: &'static str, value: impl Serialize) {
         let written = serde_json::to_writer(self.key(key), &value);
-        written.expect("the keys of all maps are texts, and a Vec accepts all bytes");
+        written.expect("the keys of all maps are strings, and writing to a Vec cannot fail");
     }
 
     /// Omits the key if there is no value.
@@ -80,7 +80,7 @@ impl Object<'_> {
     /// A list of plain values.
     pub fn values(&mut self, key: &'static str, items: impl IntoIterator<Item: Serialize>) {
         let written = serde_json::Serializer::new(self.key(key)).collect_seq(items);
-        written.expect("the keys of all maps are texts, and a Vec accepts all bytes");
+        written.expect("the keys of all maps are strings, and writing to a Vec cannot fail");
     }
 
     /// A key whose value is an object.
@@ -98,7 +98,7 @@ impl Object<'_> {
         write_array(self.key(key), items, keys);
     }
 
-    /// Keys are literals without characters that need escapes.
+    /// Writes a key, which must be a literal that needs no escaping.
     fn key(&mut self, key: &'static str) -> &mut Vec<u8> {
         if !core::mem::take(&mut self.is_empty) {
             self.out.push(b',');
@@ -125,9 +125,10 @@ impl Number {
 
 impl Serialize for Number {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match self.0 % 1.0 == 0.0 {
-            true => serializer.serialize_i64(self.0 as i64),
-            false => serializer.serialize_f64(self.0),
+        if self.0 % 1.0 == 0.0 {
+            serializer.serialize_i64(self.0 as i64)
+        } else {
+            serializer.serialize_f64(self.0)
         }
     }
 }

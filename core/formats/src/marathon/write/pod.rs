@@ -5,12 +5,12 @@ use tepui_core::resources::Role;
 use tepui_services::{App, Definition, HealthCheck, Pod, PodContainer, PodVolume, PodVolumeSource};
 use tepui_workload::{LinuxInfo, Port, TaskAmounts};
 
-/// All keys of one version of a pod. An app has only its id here.
+/// Writes all keys of one version of a pod. For an ordinary app, writes only the id.
 pub fn definition(json: &mut Object<'_>, definition: &Definition) {
     shown(json, definition, false);
 }
 
-/// The same with or without `embed=tepui`.
+/// Like [`definition`], with or without `embed=tepui`.
 pub fn shown(json: &mut Object<'_>, definition: &Definition, with_tepui: bool) {
     json.put("id", definition.app.id.as_str());
     if definition.app.pod.is_some() {
@@ -30,7 +30,7 @@ pub(crate) fn unversioned(json: &mut Object<'_>, app: &App) {
 }
 
 fn keys(json: &mut Object<'_>, app: &App, assigned_ports: &[u16], with_tepui: bool) {
-    // Without `..`, so that a new field does not compile until it is written.
+    // No `..` here, so that a new field does not compile until it is written.
     let App {
         pod,
         instances,
@@ -41,18 +41,18 @@ fn keys(json: &mut Object<'_>, app: &App, assigned_ports: &[u16], with_tepui: bo
         linux: linux_info,
         id: _,
         network: _,
-        // In `labels_and_settings`.
+        // Written by `labels_and_settings`.
         labels: _,
         every_agent: _,
         rollout: _,
         autoscale: _,
-        // In `containers`.
+        // Written by `containers`.
         ports: _,
         health_checks: _,
-        // In `volume`.
+        // Written by `volume`.
         container: _,
         disk_constraints: _,
-        // In `scheduling`.
+        // Written by `scheduling`.
         constraints: _,
         accepted_roles: _,
         backoff: _,
@@ -191,7 +191,7 @@ fn endpoint(json: &mut Object<'_>, port: &Port, assigned_ports: &[u16]) {
         Some(port.container_port).filter(|number| *number != 0),
     );
     json.put_some("hostPort", port.host_port);
-    // Marathon's pods have no service ports, so only one that the request has named is repeated.
+    // Marathon's pods have no service ports, so write one only if the request specified it.
     let is_named = !assigned_ports.contains(&port.service_port);
     json.put_some("servicePort", is_named.then_some(port.service_port));
     json.values("protocol", port.protocol.name().split(','));

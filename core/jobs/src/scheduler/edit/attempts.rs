@@ -13,10 +13,10 @@ use tepui_core::model::TaskInfo;
 use tepui_core::time::{Wall, doubled};
 use tepui_workload::{Agent, Placement};
 
-/// How many attempts a run lists.
+/// How many attempts a run keeps in its list.
 const ATTEMPTS_MAX: usize = 10;
 
-/// The wait after the second dropped launch in a row, and the longest one.
+/// The delay after the second dropped launch in a row. It doubles up to [`DROP_WAIT_MAX`].
 const DROP_WAIT_FIRST: Duration = Duration::from_millis(100);
 const DROP_WAIT_MAX: Duration = Duration::from_secs(5);
 
@@ -36,7 +36,8 @@ impl Edit<'_> {
             let mut attempts = status.history.iter().flat_map(|record| &record.attempts);
             attempts.any(|attempt| attempt.task_id == *task_id)
         };
-        // A late update of an earlier task with the same id would be taken for this one's.
+        // Skip ids that were used before: a late update of the earlier task would be mistaken for
+        // this one's.
         let mut ids = (run.next_task..u32::MAX)
             .map(|number| (number, spec::task_id(job, run, number)))
             .filter(|(_, task_id)| !is_live(task_id) && !is_recorded(task_id));
@@ -53,7 +54,7 @@ impl Edit<'_> {
             task_id: task_id.clone(),
             agent_id: placement.agent.id.clone(),
             hostname: placement.agent.hostname.clone(),
-            launched: self.around.now,
+            launched: self.context.now,
             started: None,
             end: None,
             elements: 0,
@@ -61,16 +62,22 @@ impl Edit<'_> {
         run.phase = Phase::Launched;
         run.reported = None;
         run.reached_agent = false;
-        run.framework_id = self.around.framework_id.cloned();
-        run.agent_limit = job.time_limit.filter(|_| job.executor.is_empty());
+        run.framework_id = self.context.framework_id.cloned();
+        run.agent_limit = if job.executor.is_empty() {
+            job.time_limit
+        } else {
+            // Agents do not enforce the limit for a custom executor.
+            None
+        };
         run.counted_agent = job.counts_agents().then(|| Agent::clone(&placement.agent));
         self.metrics.launches += 1;
         let mut spec = spec::of(job, run, &task_id, &placement.agent.hostname);
-        self.around.config.user.apply(&mut spec);
+        self.context.config.user.apply(&mut spec);
         Some(spec.into_task(task_id, placement))
     }
 
-    /// The task exists on a reachable agent. `running_at` is set if its command runs.
+    /// Records that the task exists on a reachable agent. `running_at` is set if its command is
+    /// running.
     pub(in crate::scheduler) fn on_alive(
         &mut self,
         task_id: &TaskId,
@@ -95,13 +102,14 @@ impl Edit<'_> {
             let due = run.due;
             let attempt = attempt.clone();
             if run.failures == 0 {
-                self.metrics.add_start(due, self.around.now);
+                self.metrics.add_start(due, self.context.now);
             }
             self.step.emit(Output::Started { job, due, attempt });
         }
     }
 
-    /// Returns whether the attempt was given up, although its task may still run.
+    /// Handles an unreachable task. Returns whether the attempt was given up, although its task may
+    /// still run.
     pub(in crate::scheduler) fn on_unreachable(&mut self, task_id: &TaskId) -> bool {
         if let Some(run) = self.run_of(task_id) {
             run.phase = Phase::Unreachable;
@@ -114,10 +122,10 @@ impl Edit<'_> {
         gives_up
     }
 
-    /// The master or the agent has no record of the task. Unless the agent has reported on it, the
-    /// command never ran, and the launch does not count as an attempt.
+    /// Handles a task of which the master or the agent has no record. Unless the agent has reported
+    /// on it, the command never ran, and the launch does not count as an attempt.
     pub(in crate::scheduler) fn on_not_delivered(&mut self, task_id: &TaskId, message: &str) {
-        let now = self.around.now;
+        let now = self.context.now;
         let Some(run) = self.run_of(task_id) else {
             return;
         };
@@ -132,7 +140,7 @@ impl Edit<'_> {
         };
         run.drops = run.drops.saturating_add(1);
         run.counted_agent = None;
-        // The next leader's clock may be behind, so the scheduled time still counts.
+        // The next leader's clock may be behind, so the run must still wait for its scheduled time.
         let earliest = if run.cause.is_scheduled() {
             run.due
         } else {
@@ -143,7 +151,8 @@ impl Edit<'_> {
         self.metrics.dropped_launches += 1;
     }
 
-    /// The agent has given up the launch before the command ran, so it counts as a lost launch.
+    /// Handles a launch that the agent gave up before the command ran. It counts as a dropped
+    /// launch.
     pub(in crate::scheduler) fn on_not_started(&mut self, task_id: &TaskId, message: &str) {
         if let Some(run) = self.run_of(task_id) {
             run.reached_agent = false;
@@ -153,7 +162,7 @@ impl Edit<'_> {
 
     /// Whether the task was launched by a framework that has been removed since.
     pub(in crate::scheduler) fn is_of_removed_framework(&mut self, task_id: &TaskId) -> bool {
-        let current = self.around.framework_id;
+        let current = self.context.framework_id;
         let launcher = self
             .run_of(task_id)
             .and_then(|run| run.framework_id.as_ref());
@@ -162,9 +171,9 @@ impl Edit<'_> {
             .is_some_and(|(one, other)| one != other)
     }
 
-    /// The masters keep nothing about the tasks of a removed framework. The command may have run to
-    /// its end, or may still run on an agent that is cut off. So the run ends as if a user had
-    /// killed it, without a retry.
+    /// Handles a task whose framework was removed. The masters keep no record of it, so the command
+    /// may have finished, or may still run on an agent that is cut off. Unless the job retries lost
+    /// tasks, the run ends as if a user had killed it.
     pub(in crate::scheduler) fn on_framework_removed(&mut self, task_id: &TaskId) {
         let may_double = self.status.job.on_lost == OnLost::Retry;
         if let Some(run) = self.run_of(task_id) {
@@ -174,7 +183,8 @@ impl Edit<'_> {
         self.end_attempt(task_id, end);
     }
 
-    /// The task has ended. An asynchronous job's attempt goes on until it has a report.
+    /// Handles the end of a task. The attempt of an asynchronous job continues until its result is
+    /// reported.
     pub(in crate::scheduler) fn on_task_end(&mut self, task_id: &TaskId, end: AttemptEnd) {
         let is_async = self.status.job.is_async;
         let Some(run) = self.run_of(task_id) else {
@@ -188,7 +198,8 @@ impl Edit<'_> {
         }
     }
 
-    /// The attempt ends only when its task has ended too, so that the next one cannot overlap it.
+    /// Records the result that an asynchronous job reported. The attempt ends only when its task
+    /// has stopped too, so that the next attempt cannot overlap it.
     pub(in crate::scheduler) fn on_report(&mut self, task_id: &TaskId, status: i32) {
         match self.run_of(task_id) {
             Some(run) if run.phase != Phase::AwaitingReport => run.reported = Some(status),
@@ -202,14 +213,19 @@ impl Edit<'_> {
         }
     }
 
-    /// Ends all open runs, as soon as their tasks have ended. Returns their number.
+    /// Marks all open runs as killed, and returns their number. Each ends as soon as its task has
+    /// stopped.
     pub(in crate::scheduler) fn kill(&mut self) -> usize {
         let count = self.status.runs().len();
         let mut awaited = alloc::vec::Vec::new();
         for run in &mut self.status.state.runs {
             run.is_killed = true;
-            let current = run.current().filter(|_| run.task().is_none());
-            awaited.extend(current.map(|attempt| attempt.task_id.clone()));
+            // An attempt that only waits for its report has no task to kill, so it ends now.
+            if run.task().is_none()
+                && let Some(attempt) = run.current()
+            {
+                awaited.push(attempt.task_id.clone());
+            }
         }
         for task_id in awaited {
             let end = self.end_now(Ending::Killed, "Killed before the result was reported");
@@ -218,11 +234,11 @@ impl Edit<'_> {
         count
     }
 
-    /// Ends the attempt, and then the run unless it gets a retry.
+    /// Ends the current attempt, and either schedules a retry or ends the run.
     pub(in crate::scheduler) fn end_attempt(&mut self, task_id: &TaskId, end: AttemptEnd) {
         let job = Arc::clone(&self.status.job);
-        let now = self.around.now;
-        let config = self.around.config;
+        let now = self.context.now;
+        let config = self.context.config;
         let Some(run) = self.run_of(task_id) else {
             return;
         };
@@ -256,10 +272,10 @@ impl Edit<'_> {
         self.step.emit(Output::Retrying { job, attempt, at });
     }
 
-    /// An end that the scheduler has determined itself.
+    /// Builds the end of an attempt that the scheduler determined itself, at the current time.
     pub(in crate::scheduler) fn end_now(&self, how: Ending, message: &str) -> AttemptEnd {
         AttemptEnd {
-            at: self.around.now,
+            at: self.context.now,
             how,
             exit: None,
             message: String::from(message),

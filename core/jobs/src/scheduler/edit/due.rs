@@ -11,14 +11,14 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use tepui_core::time::Wall;
 
-/// An epsilon of zero could never be met.
+/// The smallest effective epsilon. An epsilon of zero could never be met.
 const EPSILON_MIN: Duration = Duration::from_secs(1);
-/// A run that was opened within epsilon may be launched this much later. The rest of the window's
-/// 5 s is left for the agent.
+/// A run that was opened within epsilon may be launched this much later. The rest of the 5 s
+/// tolerance is left for the agent.
 const LAUNCH_MARGIN: Duration = Duration::from_secs(3);
 
-/// The shortest time between two batches of a job's scheduled times. It bounds the writes that a
-/// very short period causes.
+/// The shortest interval between two batches of a job's scheduled times. It limits the writes that
+/// a very short period causes.
 const OPEN_GAP: Duration = Duration::from_millis(100);
 const SKIP_GAP: Duration = Duration::from_secs(1);
 
@@ -35,7 +35,7 @@ fn launch_deadline(status: &JobStatus, run: &Run) -> Option<Wall> {
     let due = match job.catch_up {
         CatchUp::Never if run.cause == Cause::Schedule => run.due,
         // Only the latest missed scheduled time runs late. Once the next one is missed too, it
-        // takes the place of this one.
+        // replaces this one.
         CatchUp::One => {
             let from = Wall(run.due.0.saturating_add(1));
             status.calendar()?.due_times(from).next()?
@@ -45,16 +45,20 @@ fn launch_deadline(status: &JobStatus, run: &Run) -> Option<Wall> {
     Some(later(due, job.epsilon.saturating_add(LAUNCH_MARGIN)))
 }
 
-/// The runs that only wait for an offer.
+/// Returns the runs that wait for nothing but an offer.
 pub(in crate::scheduler) fn ready_runs(
     status: &JobStatus,
     now: Wall,
     is_blocked: bool,
 ) -> impl Iterator<Item = &Run> {
     let runs = status.runs();
-    let allowed = match status.job.concurrent {
-        true => runs.len(),
-        false => usize::from(!is_blocked && runs.iter().all(Run::is_queued)),
+    let allowed = if status.job.concurrent {
+        runs.len()
+    } else if !is_blocked && runs.iter().all(Run::is_queued) {
+        // Runs must not overlap, so only the oldest may start.
+        1
+    } else {
+        0
     };
     runs.iter().take(allowed).filter(move |run| {
         let is_time = matches!(run.phase, Phase::Queued { not_before } if not_before <= now);
@@ -62,7 +66,8 @@ pub(in crate::scheduler) fn ready_runs(
     })
 }
 
-/// When time alone changes the job next. It is later than `now` after [`Edit::advance`].
+/// Returns when the job next changes through the passing of time alone. After [`Edit::advance`],
+/// that is later than `now`.
 pub(in crate::scheduler) fn next_wake(
     status: &JobStatus,
     now: Wall,
@@ -95,10 +100,10 @@ pub(in crate::scheduler) fn next_wake(
 }
 
 impl Edit<'_> {
-    /// Gives results to the scheduled times that are too late, and opens runs for the others while
-    /// the job has room.
+    /// Records a result for each scheduled time that is too late to run, and opens runs for the
+    /// other ones while the job allows more runs.
     pub(super) fn spend_due_times(&mut self) {
-        let now = self.around.now;
+        let now = self.context.now;
         if self.status.next_run().is_none_or(|next| next > now) {
             return;
         }
@@ -109,7 +114,7 @@ impl Edit<'_> {
         self.give_up_late_times();
         while let Some(due) = self.status.next_run().filter(|next| *next <= now) {
             let is_late = due < self.late_before();
-            if !self.has_room_for_due_time(is_late) {
+            if !self.can_open_scheduled_run(is_late) {
                 break;
             }
             let status = &mut *self.status;
@@ -127,23 +132,24 @@ impl Edit<'_> {
         }
     }
 
-    /// Skips what was already too late when the schedule was posted.
+    /// Skips the scheduled times that were already too late when the schedule was posted.
     pub(super) fn skip_past(&mut self) {
         if let Some(until) = self.given_up_before() {
             self.skip_before(until, Skipped::Past);
         }
     }
 
-    /// Skips the scheduled times that wait for an earlier run, because their schedule ends.
+    /// Skips the scheduled times that wait for an earlier run, because their schedule is being
+    /// replaced.
     pub(super) fn cancel_due_times(&mut self) {
-        let until = Wall(self.around.now.0.saturating_add(1));
+        let until = Wall(self.context.now.0.saturating_add(1));
         self.skip_before(until, Skipped::Cancelled);
     }
 
     /// Ends the queued runs that can no longer be launched. Returns whether there were any.
     pub(super) fn close_queued_runs(&mut self) -> bool {
         let status = &*self.status;
-        let now = self.around.now;
+        let now = self.context.now;
         let is_over = |run: &&Run| {
             let is_late = || launch_deadline(status, run).is_some_and(|last| last < now);
             run.is_queued() && (status.job.disabled || run.is_killed || is_late())
@@ -175,7 +181,7 @@ impl Edit<'_> {
         } else if run.due < self.leaderless_before() {
             Outcome::Missed(Missed::NoLeader)
         } else if job.concurrent {
-            Outcome::Missed(Missed::NoOffer((self.around.why_no_offer)()))
+            Outcome::Missed(Missed::NoOffer((self.context.why_no_offer)()))
         } else {
             self.obstacle()
         }
@@ -193,36 +199,36 @@ impl Edit<'_> {
         }
     }
 
-    /// What keeps the job from starting another run.
+    /// Returns the outcome that explains why the job cannot start another run.
     fn obstacle(&self) -> Outcome {
         let runs = self.status.runs();
         let has_begun = |run: &Run| !run.is_queued() || run.failures > 0;
         if self.status.has_unreachable_run() {
             Outcome::Skipped(Skipped::Unreachable)
-        } else if self.around.is_blocked || runs.iter().any(has_begun) {
+        } else if self.context.is_blocked || runs.iter().any(has_begun) {
             Outcome::Skipped(Skipped::StillRunning)
         } else if runs.is_empty() {
             // The process was paused, or the clock has jumped.
             Outcome::Missed(Missed::NoLeader)
         } else {
-            Outcome::Missed(Missed::NoOffer((self.around.why_no_offer)()))
+            Outcome::Missed(Missed::NoOffer((self.context.why_no_offer)()))
         }
     }
 
     /// Scheduled times before this one are more than epsilon ago.
     fn late_before(&self) -> Wall {
         let epsilon = millis(epsilon(&self.status.job));
-        Wall(self.around.now.0.saturating_sub(epsilon))
+        Wall(self.context.now.0.saturating_sub(epsilon))
     }
 
-    /// Scheduled times before this one were too late when the subscription began.
+    /// Scheduled times before this one were already too late when the current subscription started.
     fn leaderless_before(&self) -> Wall {
         let epsilon = millis(epsilon(&self.status.job));
-        let since = self.around.subscribed;
+        let since = self.context.subscribed;
         Wall(since.map_or(i64::MAX, |since| since.0.saturating_sub(epsilon)))
     }
 
-    /// Scheduled times before this one never run, by the job's rule for catching up.
+    /// Scheduled times before this one never run, according to the job's catch-up policy.
     fn given_up_before(&self) -> Option<Wall> {
         match self.status.job.catch_up {
             CatchUp::Never => Some(self.late_before()),

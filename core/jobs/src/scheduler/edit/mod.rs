@@ -1,5 +1,5 @@
 //! The rules for one job: scheduled times (`due`), attempts (`attempts`), parents (`rounds`) and
-//! results (`results`). Nothing here refers to another job, or to an index.
+//! results (`results`). Nothing here accesses another job or an index.
 
 mod attempts;
 mod due;
@@ -21,27 +21,28 @@ use core::time::Duration;
 use tepui_core::ids::FrameworkId;
 use tepui_core::time::Wall;
 
-/// How many milliseconds are tried as the scheduled time of a run that the schedule did not cause.
+/// How many consecutive milliseconds are tried to find an unused scheduled time for a manual or
+/// dependent run.
 const DUE_TRIES_MAX: i64 = 256;
 
 /// What the rules need from the rest of the scheduler.
-pub(super) struct Surroundings<'a> {
+pub(super) struct EditContext<'a> {
     pub(super) config: &'a Config,
     pub(super) now: Wall,
     /// When the current subscription began.
     pub(super) subscribed: Option<Wall>,
     pub(super) framework_id: Option<&'a FrameworkId>,
-    /// Whether a task of this name still runs that belongs to no open run.
+    /// Whether a task of this job that belongs to no open run is still running.
     pub(super) is_blocked: bool,
     /// How many results the job keeps.
     pub(super) history: usize,
     pub(super) why_no_offer: &'a dyn Fn() -> String,
 }
 
-/// One job while it is changed.
+/// Mutable access to one job during a step.
 pub(super) struct Edit<'a> {
     pub(super) status: &'a mut JobStatus,
-    pub(super) around: Surroundings<'a>,
+    pub(super) context: EditContext<'a>,
     pub(super) step: &'a mut Step,
     pub(super) metrics: &'a mut Metrics,
     pub(super) results: &'a mut VecDeque<ParentResult>,
@@ -49,11 +50,12 @@ pub(super) struct Edit<'a> {
 }
 
 impl Edit<'_> {
-    /// Does everything that the current time and the job's state call for.
+    /// Opens, skips and closes runs as the current time and the job's state require.
     pub(super) fn advance(&mut self) {
-        // Scheduled times that waited behind a queued run share its reason, so they come first.
+        // Scheduled times that waited behind a queued run get that run's reason, so handle them
+        // before it is closed.
         self.spend_due_times();
-        // A run that ends as failed may disable the job, which ends its other queued runs.
+        // A failed run may disable the job, which closes its other queued runs.
         while self.close_queued_runs() {
             self.spend_due_times();
         }
@@ -64,7 +66,7 @@ impl Edit<'_> {
     pub(super) fn redefine(&mut self, mut job: Arc<Job>, zones: &mut Zones) {
         let old = Arc::clone(&self.status.job);
         let schedules = old.trigger.schedule().zip(job.trigger.schedule());
-        let is_continued = (schedules.zip(self.status.position())).is_some_and(
+        let is_continued = schedules.zip(self.status.position()).is_some_and(
             |((own, posted), (calendar, cursor))| calendar.is_continued_by(own, cursor, posted),
         );
         if is_continued && job.trigger != old.trigger {
@@ -79,16 +81,18 @@ impl Edit<'_> {
         self.set_job(job);
         if !is_continued {
             self.begin_schedule(zones);
-            // An edit starts nothing: the job may have run for this period at its former time.
-            // A request to run at once is no such edit, although its time has passed meanwhile.
+            // Editing a schedule must not start a run: the job may have run for this period at its
+            // previous time. A schedule that starts when it is posted is exempt, although its time
+            // has just passed.
             let schedule = self.status.job.trigger.schedule();
             if !schedule.is_some_and(crate::Schedule::starts_at_post) {
-                self.skip_before(self.around.now, Skipped::Past);
+                self.skip_before(self.context.now, Skipped::Past);
             }
         }
     }
 
-    /// Takes the place of a deleted parent: its parents, or its position in its schedule.
+    /// Takes over the trigger of a deleted parent: either its parents, or its schedule and
+    /// position.
     pub(super) fn inherit(&mut self, parent: &JobStatus) {
         self.set_trigger(parent.job.trigger.clone());
         self.status.calendar = parent.calendar.clone();
@@ -111,13 +115,13 @@ impl Edit<'_> {
 
     /// Starts the definition's schedule from its beginning, or removes the earlier one.
     pub(super) fn begin_schedule(&mut self, zones: &mut Zones) {
-        let now = self.around.now;
+        let now = self.context.now;
         let schedule = self.status.job.trigger.schedule();
         let calendar = schedule.map(|schedule| Calendar::load(schedule, now, 0, zones));
         let state = &mut self.status.state;
         state.cursor = calendar.as_ref().map(|calendar| {
             let mut cursor = calendar.begin();
-            // The earlier schedule has covered this time. Its scheduled times must not run again.
+            // Skip the times that the previous schedule has covered, so that they do not run again.
             if let Some(last) = state.last_due {
                 calendar.spend_before(&mut cursor, Wall(last.0.saturating_add(1).min(now.0)));
             }
@@ -139,7 +143,8 @@ impl Edit<'_> {
         let id = self.take_ids(1);
         let state = &mut self.status.state;
         let inherited = state.inherited_ids;
-        // The clock may be set back, or the next leader's may be behind.
+        // Keep the scheduled time as a lower bound: the clock may be set back, or the next leader's
+        // may be behind.
         let not_before = if cause.is_scheduled() { due } else { Wall(0) };
         state.runs.push(Run {
             id,
@@ -172,7 +177,8 @@ impl Edit<'_> {
         first
     }
 
-    /// The current time, or a slightly later one if another run has it. Task ids contain it.
+    /// Returns the current time, or a slightly later one if another run already has it. It must be
+    /// unique because task ids contain it.
     fn free_due_time(&self) -> Wall {
         let status = &*self.status;
         let is_taken = |due: Wall| {
@@ -181,25 +187,26 @@ impl Edit<'_> {
                 || status.history().any(|record| record.due == due)
                 || status.calendar().is_some_and(is_due)
         };
-        let now = self.around.now;
+        let now = self.context.now;
         let mut times = (0..DUE_TRIES_MAX).map(|later| Wall(now.0.saturating_add(later)));
         times.find(|due| !is_taken(*due)).unwrap_or(now)
     }
 
-    /// Whether a scheduled time may open a run. Late runs go one at a time, also for a concurrent
-    /// job. They wait for no other run of such a job, because the scheduled times behind them would
-    /// wait too.
-    fn has_room_for_due_time(&self, is_late: bool) -> bool {
+    /// Whether a scheduled time may open a run. Late runs start one at a time, even for a
+    /// concurrent job. They do not wait for its other runs, because that would also delay the
+    /// scheduled times behind them.
+    fn can_open_scheduled_run(&self, is_late: bool) -> bool {
         let mut runs = self.status.runs().iter();
-        self.has_room() && !(is_late && runs.any(|run| run.cause == Cause::CatchUp))
+        self.can_open_run() && !(is_late && runs.any(|run| run.cause == Cause::CatchUp))
     }
 
     /// Whether another run may be opened.
-    fn has_room(&self) -> bool {
+    fn can_open_run(&self) -> bool {
         let open = self.status.state.runs.len();
-        match self.status.job.concurrent {
-            true => open < self.around.config.open_runs_max,
-            false => open == 0 && !self.around.is_blocked,
+        if self.status.job.concurrent {
+            open < self.context.config.open_runs_max
+        } else {
+            open == 0 && !self.context.is_blocked
         }
     }
 }

@@ -25,7 +25,9 @@ impl Edit<'_> {
             if state.durations.len() == DURATIONS_MAX {
                 state.durations.pop_front();
             }
-            (state.durations).push_back(super::millis(duration).unsigned_abs());
+            state
+                .durations
+                .push_back(super::millis(duration).unsigned_abs());
         }
         if run.cause != Cause::Parents {
             run.round.insert(self.status.job.name.clone(), run.due);
@@ -37,19 +39,19 @@ impl Edit<'_> {
             count: 1,
             cause: run.cause,
             outcome,
-            at: self.around.now,
+            at: self.context.now,
             attempts: run.attempts,
         };
         self.record(record, run.round);
     }
 
-    /// Counts a success that had no task.
+    /// Records a successful run without launching a task.
     pub(in crate::scheduler) fn mark_success(&mut self) {
         let (id, _) = self.open_manual(alloc::string::String::new());
         self.close(id, Outcome::Succeeded);
     }
 
-    /// Gives one result to scheduled times that had no run.
+    /// Records a single result for a series of scheduled times that had no run.
     pub(super) fn record_unstarted(&mut self, spent: Spent, outcome: Outcome) {
         let record = Record {
             id: self.take_ids(spent.count),
@@ -58,7 +60,7 @@ impl Edit<'_> {
             count: spent.count,
             cause: Cause::Schedule,
             outcome,
-            at: self.around.now,
+            at: self.context.now,
             attempts: Vec::new(),
         };
         self.record(record, Round::new());
@@ -89,12 +91,12 @@ impl Edit<'_> {
         if succeeded {
             counters.success_count = counters.success_count.saturating_add(1);
             counters.errors_since_last_success = 0;
-            counters.last_success = Some(self.around.now);
+            counters.last_success = Some(self.context.now);
         } else {
             counters.error_count = counters.error_count.saturating_add(1);
             counters.errors_since_last_success =
                 counters.errors_since_last_success.saturating_add(1);
-            counters.last_error = Some(self.around.now);
+            counters.last_error = Some(self.context.now);
         }
         let job = &self.status.job;
         self.results.push_back(ParentResult {
@@ -103,7 +105,7 @@ impl Edit<'_> {
             is_soft: job.soft_error,
             round,
         });
-        let limit = self.around.config.disable_after_failures;
+        let limit = self.context.config.disable_after_failures;
         if limit > 0 && counters.errors_since_last_success >= limit && !job.disabled {
             self.status.job = Arc::new(Job {
                 disabled: true,
@@ -136,7 +138,7 @@ impl Edit<'_> {
         *self.history_bytes += storage::cost_of(name, record);
         status.state.records += 1;
         status.history.push_back(Arc::clone(record));
-        while status.history.len() > self.around.history {
+        while status.history.len() > self.context.history {
             let oldest = status.state.records - status.history.len() as u64;
             storage::delete_record(name, oldest, self.step);
             let removed = status.history.pop_front();
@@ -145,8 +147,8 @@ impl Edit<'_> {
     }
 }
 
-/// Whether `next` has the scheduled times right after those of `last`, with the same reason not to
-/// run.
+/// Whether `next` covers the scheduled times right after those of `last`, with the same reason for
+/// not running.
 fn continues(last: &Record, next: &Record) -> bool {
     let is_same = match (&last.outcome, &next.outcome) {
         (Outcome::Missed(one), Outcome::Missed(other)) => discriminant(one) == discriminant(other),

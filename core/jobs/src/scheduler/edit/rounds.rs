@@ -1,8 +1,9 @@
-//! Starts a job once all its parents have ended as it requires.
+//! Starts a job once all its parents have finished with the required outcome.
 //!
-//! Each parent leaves one mark, so extra successes do not pile up. Parents with a common ancestor
-//! must also have reached the same run of that ancestor. Without this, a parent that failed once
-//! would stay a round behind forever, and the child would start while the other parent still runs.
+//! Each parent leaves one mark, so extra successes do not accumulate. Parents with a common
+//! ancestor must also have reached the same run of that ancestor. Without this, a parent that
+//! failed once would stay a round behind forever, and the child would start while the other parent
+//! is still running.
 
 use super::Edit;
 use crate::api::run::Round;
@@ -38,7 +39,8 @@ impl Edit<'_> {
             first: result.round.clone(),
             last: Round::new(),
         });
-        // The runs of a concurrent parent can end in any order. A mark never goes back.
+        // The runs of a concurrent parent can finish in any order, so keep the latest time for each
+        // ancestor.
         let mut last = result.round.clone();
         for (ancestor, due) in &mut last {
             let earlier = [&mark.first, &mark.last].map(|round| round.get(ancestor));
@@ -47,14 +49,15 @@ impl Edit<'_> {
         mark.last = last;
     }
 
-    /// The marks are removed in the step that opens the run, so each round starts it once.
+    /// Opens a run if all parents have left their marks. The marks are removed in the same step, so
+    /// each round starts the job once.
     pub(super) fn start_round(&mut self) {
         let status = &*self.status;
         if status.state.marks.is_empty() || status.missing_parents().next().is_some() {
             return;
         }
         // The marks stay while an earlier run is open.
-        if !self.has_room() {
+        if !self.can_open_run() {
             return;
         }
         let mut round = Round::new();
@@ -74,8 +77,8 @@ impl crate::JobStatus {
     /// The parents that the job's next round waits for.
     pub fn missing_parents(&self) -> impl Iterator<Item = &JobName> {
         let marks = &self.state.marks;
-        // The round to reach is the latest one in which a parent left its first mark. It does not
-        // move on, so a slow parent cannot be outrun.
+        // The target is the latest round in which a parent left its first mark. It does not advance
+        // with later marks, so a slow parent can always catch up.
         let mut target = BTreeMap::new();
         for (ancestor, due) in marks.values().flat_map(|mark| &mark.first) {
             let latest = target.entry(ancestor).or_insert(due);

@@ -78,7 +78,8 @@ fn after_a_shortage_of_offers_only_the_latest_missed_time_is_caught_up() {
     for concurrent in [false, true] {
         let mut bench = Bench::new();
         let mut job = scheduled("a", "R//PT5M");
-        (job.catch_up, job.concurrent) = (CatchUp::One, concurrent);
+        job.catch_up = CatchUp::One;
+        job.concurrent = concurrent;
         bench.post(job);
         bench.wait(1000);
         assert_eq!(bench.complete(Finished), id(900, 0, "a"));
@@ -204,7 +205,8 @@ fn a_next_run_beyond_the_calendar_is_not_shown_as_a_time() {
 fn a_concurrent_job_catches_up_beside_its_other_runs() {
     let mut bench = Bench::new();
     let mut job = scheduled("a", "R/2026-01-01T00:05:00Z/PT5M");
-    (job.catch_up, job.concurrent) = (CatchUp::All, true);
+    job.catch_up = CatchUp::All;
+    job.concurrent = true;
     bench.post(job);
     bench.run_now("a");
     bench.start();

@@ -143,9 +143,10 @@ fn an_asynchronous_run_needs_both_its_report_and_the_end_of_its_task() {
             assert_eq!(bench.results("a"), []);
             let task_id = task_id.clone();
             let status = 7;
-            match is_report {
-                true => drop(bench.request(Request::Complete { task_id, status })),
-                false => bench.update(&task_id, Finished),
+            if is_report {
+                drop(bench.request(Request::Complete { task_id, status }))
+            } else {
+                bench.update(&task_id, Finished)
             }
             bench.fail_over(1);
         }

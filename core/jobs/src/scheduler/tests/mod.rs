@@ -51,7 +51,7 @@ fn seconds(count: u64) -> Duration {
     Duration::from_secs(count)
 }
 
-/// The id of a job's task that is due so many seconds after the start.
+/// The id of a job's task that is scheduled `due` seconds after the start.
 fn id(due: i64, number: u32, job: &str) -> TaskId {
     TaskId::new(&format!("ct:{}:{number}:{job}:", START + due * 1000)).unwrap()
 }
@@ -89,7 +89,7 @@ impl Bench {
         bench
     }
 
-    /// Replaces the leader by one that starts so many seconds later.
+    /// Replaces the leader by one that starts `outage` seconds later.
     fn fail_over(&mut self, outage: u64) {
         self.move_clock(self.now.mono + seconds(outage));
         let old = self.jobs.table.clone();
@@ -164,7 +164,7 @@ impl Bench {
         self.now = Now { mono, wall };
     }
 
-    /// Lets so many seconds pass, with a tick at each deadline.
+    /// Advances the clock by `count` seconds, with a tick at each deadline.
     fn wait(&mut self, count: u64) {
         let end = self.now.mono + seconds(count);
         let mut ticks = 0;
@@ -177,7 +177,7 @@ impl Bench {
         self.move_clock(end);
     }
 
-    /// Offers one agent for each text of resources. Returns the ids of the launched tasks.
+    /// Offers one agent for each string of resources. Returns the ids of the launched tasks.
     fn offer_agents(&mut self, resources: &[&str]) -> Vec<TaskId> {
         let before = self.launched.len();
         let offers = resources
@@ -202,7 +202,7 @@ impl Bench {
         launched[0].clone()
     }
 
-    /// Starts the one waiting run, and ends its task with `state`.
+    /// Starts the only waiting run, and reports its task in the terminal `state`.
     #[track_caller]
     fn complete(&mut self, state: TaskState) -> TaskId {
         let task_id = self.start();

@@ -113,7 +113,9 @@ fn children_choose_the_result_that_they_wait_for() {
         let mut bench = Bench::new();
         let mut parent = scheduled("a", "R1//P1D");
         let mut job = child("b", &["a"]);
-        (parent.retries, parent.soft_error, job.after) = (0, soft_error, after);
+        parent.retries = 0;
+        parent.soft_error = soft_error;
+        job.after = after;
         bench.post(parent);
         bench.post(job);
         bench.complete(state);

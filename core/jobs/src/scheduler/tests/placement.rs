@@ -12,7 +12,8 @@ fn high_priority_and_then_the_oldest_due_time_come_first() {
     let jobs = [("c", 500, false), ("b", 128, false), ("a", 500, false)];
     for (text, mem, high_priority) in jobs.into_iter().chain([("d", 128, true)]) {
         let mut job = scheduled(text, "R1//P1D");
-        (job.mem, job.high_priority) = (Scalar::from_units(mem), high_priority);
+        job.mem = Scalar::from_units(mem);
+        job.high_priority = high_priority;
         bench.post(job);
         bench.wait(1);
     }
@@ -131,7 +132,9 @@ fn commands_are_lines_programs_downloads_or_entry_points() {
     ];
     for (command, shell, expected) in cases {
         let mut job = scheduled("a", "R1//P1D");
-        (job.command, job.shell, job.arguments) = (command.into(), shell, vec!["x".into()]);
+        job.command = command.into();
+        job.shell = shell;
+        job.arguments = vec!["x".into()];
         job.container = command.is_empty().then(|| Container {
             image: Some(String::from("busybox")),
             ..Container::default()

@@ -13,6 +13,7 @@ impl Rules<'_> {
         let rollout = self.app.rollout;
         let path = "/rollout/deadlineSeconds";
         if let Some(deadline) = rollout.deadline {
+            // The deadline must be later than the earliest time at which a task can be ready.
             let checks = app.health_checks.iter();
             let delays = checks.filter(|check| check.protocol.is_by_agent());
             let (first, why) = match delays.map(|check| check.delay).max() {
@@ -24,9 +25,10 @@ impl Rules<'_> {
                 None => (Duration::ZERO, ""),
             };
             let seconds = first.as_secs_f64();
-            let message = match first < SECOND {
-                true => "must be at least 1".into(),
-                false => format!("must be above {seconds}: {why}, no new task serves earlier"),
+            let message = if first < SECOND {
+                "must be at least 1".into()
+            } else {
+                format!("must be above {seconds}: {why}, no new task can be ready earlier")
             };
             self.require(deadline > first && deadline >= SECOND, path, &message);
         }
@@ -63,7 +65,7 @@ impl Rules<'_> {
         self.require(
             least == most || scale.cpu.or(scale.requests).is_some(),
             "/autoscale",
-            "needs cpu or requestsPerSecond, by which the instances are chosen",
+            "needs cpu or requestsPerSecond as the target to scale by",
         );
         self.require(
             app.instances == 0 || scale.awake().contains(&app.instances),

@@ -121,6 +121,7 @@ impl Rules<'_> {
         }
     }
 
+    /// Checks the rules for apps with persistent volumes, including what may change from `before`.
     pub(super) fn residency(&mut self, before: Option<&App>) {
         let app = self.app;
         if let Some(before) = before.filter(|before| before.is_resident() || app.is_resident()) {
@@ -128,7 +129,7 @@ impl Rules<'_> {
             self.require(
                 app.has_group_role == before.has_group_role,
                 "/role",
-                "cannot change, because the persistent volumes are reserved for the former role",
+                "cannot change, because the persistent volumes are reserved for the previous role",
             );
         }
         if !app.is_resident() {
@@ -161,7 +162,8 @@ impl Rules<'_> {
         );
     }
 
-    /// An instance stays on its agent. Only amounts can be added there, or returned.
+    /// Rejects changes that an existing reservation cannot accommodate. An instance stays on its
+    /// agent, where only CPUs, memory and disk can be added or released.
     fn same_reservation(&mut self, before: &App) {
         let app = self.app;
         self.require(
@@ -178,31 +180,35 @@ impl Rules<'_> {
 }
 
 impl App {
-    /// The problem if a volume is smaller than in `before`. A size for which no agent had room does
-    /// not count: `granted` has the largest real size of the volume with an index.
+    /// Returns a problem if a volume is smaller than in `before`. `granted` returns the largest
+    /// actual size of the volume with an index, so a requested size that no agent could provide can
+    /// be lowered again.
     pub(crate) fn shrinkage(
         &self,
         before: &App,
         granted: impl Fn(usize) -> Option<Scalar>,
     ) -> Option<Problem> {
-        let both = (self.persistent_volumes().into_iter()).zip(before.persistent_volumes());
-        let (path, size) = both
-            .enumerate()
-            .find_map(|(index, ((path, new), (former, old)))| {
-                let granted = granted(index).map(|size| size.milli().unsigned_abs() / 1000);
-                let least = old.size_mib.min(granted.unwrap_or(u64::MAX));
-                (path == former && new.size_mib < least).then_some((path, least))
-            })?;
-        let message = format!("The volume {path} can only grow: its size must be at least {size}.");
-        Some(Problem::new("/container/volumes", message))
+        let previous_volumes = before.persistent_volumes();
+        for (index, (path, new)) in self.persistent_volumes().into_iter().enumerate() {
+            let (previous_path, old) = previous_volumes.get(index)?;
+            let granted_mib = granted(index).map(|size| size.milli().unsigned_abs() / 1000);
+            let size = old.size_mib.min(granted_mib.unwrap_or(u64::MAX));
+            if path == *previous_path && new.size_mib < size {
+                let message =
+                    format!("The volume {path} can only grow: its size must be at least {size}.");
+                return Some(Problem::new("/container/volumes", message));
+            }
+        }
+        None
     }
 }
 
+/// Whether both apps need the same host ports.
 fn same_host_ports(app: &App, before: &App) -> bool {
     let are_required = |app: &App| app.require_ports && app.network == Network::Host;
     let mut numbers = app.service_ports().zip(before.service_ports());
     Port::needed(&app.ports) == Port::needed(&before.ports)
         && are_required(app) == are_required(before)
-        // A port 0 keeps its number.
+        // Port 0 means that the previous number is kept.
         && (!are_required(app) || numbers.all(|(new, old)| new == 0 || new == old))
 }

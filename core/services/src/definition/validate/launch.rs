@@ -1,4 +1,4 @@
-//! The limits of Linux on what a program is started with.
+//! Checks Linux's limits on the arguments and environment of a program.
 
 use super::Rules;
 use crate::api::Problem;
@@ -8,17 +8,20 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use tepui_workload::ARGUMENT_BYTES_MAX;
 
-/// All arguments and variables together: a quarter of the usual limit for the stack.
+/// The limit for all arguments and variables together: a quarter of the usual stack limit.
 const ALL_BYTES_MAX: usize = 2 << 20;
 
-/// Linux also counts the pointer to each text, and the NUL at its end.
+/// Linux also counts the pointer to each string, and its terminating NUL.
 const BYTES_BESIDE_EACH: usize = 9;
 
 impl Rules<'_> {
     pub(super) fn launch(&mut self, before: Option<&App>) {
         let mut problems = problems(self.app);
-        // An app that was stored with such a value can still be suspended, or changed step by step.
-        if let Some(before) = before.filter(|_| !problems.is_empty()) {
+        // Ignore problems that the stored app already has, so that it can still be suspended or
+        // fixed step by step.
+        if !problems.is_empty()
+            && let Some(before) = before
+        {
             let stored = self::problems(before);
             problems.retain(|problem| !stored.contains(problem));
         }
@@ -26,6 +29,8 @@ impl Rules<'_> {
     }
 }
 
+/// Returns a problem for each argument or variable that is too long for Linux, and one if their
+/// total is.
 fn problems(app: &App) -> Vec<Problem> {
     let mut problems = Vec::new();
     let mut limit = |bytes: usize, what: &str, path: &dyn Fn() -> String| {

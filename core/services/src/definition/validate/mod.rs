@@ -1,4 +1,4 @@
-//! The rules for one app. The paths are those of Marathon's JSON.
+//! Validates one app. The paths in problems are those of Marathon's JSON.
 
 mod adaptive;
 mod checks;
@@ -16,13 +16,13 @@ use alloc::vec::Vec;
 use tepui_core::wire;
 use tepui_workload::Limit;
 
-/// The most dependencies of one app or group.
+/// The maximum number of dependencies of one app or group.
 pub const DEPENDENCIES_MAX: usize = 1_000;
 const INSTANCES_MAX: u32 = 1_000_000;
 const CONSTRAINTS_MAX: usize = 100;
-/// The size of one stored definition.
+/// The maximum size of one stored definition.
 const APP_BYTES_MAX: usize = 512 << 10;
-/// The API's paths would be ambiguous with these.
+/// Apps cannot have these names, because the API's paths would be ambiguous.
 const RESERVED_NAMES: [&str; 3] = ["restart", "tasks", "versions"];
 
 struct Rules<'a> {
@@ -32,14 +32,15 @@ struct Rules<'a> {
 }
 
 impl App {
-    /// All rules that the normalised app breaks. `before` is the definition that it would replace.
+    /// Validates a normalised app, and returns all its problems. `before` is the definition that it
+    /// would replace.
     pub(crate) fn problems(&self, before: Option<&App>, config: &Config) -> Vec<Problem> {
         let mut rules = Rules {
             app: self,
             config,
             problems: Vec::new(),
         };
-        // The other rules may take long for a huge definition.
+        // Check the size first, because the other rules could be slow for a huge definition.
         if wire::encoded_len(self) > APP_BYTES_MAX {
             let message = format!("The app must not be larger than {APP_BYTES_MAX} bytes.");
             return alloc::vec![Problem::new("/", message)];
@@ -72,12 +73,14 @@ impl App {
 }
 
 impl Rules<'_> {
+    /// Reports a problem at `path` unless `holds` is true.
     fn require(&mut self, holds: bool, path: &str, message: &str) {
         if !holds {
             self.problems.push(Problem::new(path, message));
         }
     }
 
+    /// Reports a problem if a list has too many entries. Returns whether it is within the limit.
     fn at_most(&mut self, count: usize, most: usize, path: &str) -> bool {
         if count > most {
             let message = format!("must not have more than {most} entries");
@@ -86,6 +89,7 @@ impl Rules<'_> {
         count <= most
     }
 
+    /// Checks the app's id, role and number of dependencies.
     fn identity(&mut self) {
         let app = self.app;
         let name = app.id.parts().next_back();
@@ -137,7 +141,7 @@ impl Rules<'_> {
         );
         let is_blank = app.cmd.as_ref().is_some_and(|cmd| cmd.trim().is_empty());
         self.require(!is_blank, "/cmd", "must not be empty");
-        // The operating system cannot pass such texts to a process.
+        // The operating system cannot pass strings with a NUL to a process.
         let no_nul = |text: &String| !text.contains('\0');
         let message = "must not contain the character NUL";
         self.require(app.cmd.iter().all(no_nul), "/cmd", message);

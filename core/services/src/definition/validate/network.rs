@@ -13,7 +13,8 @@ pub(super) fn are_unique<T: Ord>(mut items: impl Iterator<Item = T>) -> bool {
     items.all(|item| seen.insert(item))
 }
 
-/// A number may occur once for TCP and once for UDP.
+/// Whether the non-zero port numbers are unique for each protocol. A number may occur once for TCP
+/// and once for UDP.
 fn are_distinct(ports: &[Port], number: impl Fn(&Port) -> u16) -> bool {
     [Protocol::Udp, Protocol::Tcp].into_iter().all(|without| {
         let others = ports.iter().filter(|port| port.protocol != without);
@@ -50,9 +51,10 @@ impl Rules<'_> {
     pub(super) fn ports(&mut self) {
         let app = self.app;
         let is_host = app.network == Network::Host;
-        let path = match is_host {
-            true => "/portDefinitions",
-            false => "/container/portMappings",
+        let path = if is_host {
+            "/portDefinitions"
+        } else {
+            "/container/portMappings"
         };
         if !self.at_most(app.ports.len(), PORTS_MAX, path) {
             return;

@@ -1,4 +1,4 @@
-//! The rules for pods. Each container is checked as an app of its own.
+//! Validates pods. Each container is checked as a standalone app.
 
 use super::Rules;
 use super::network::are_unique;
@@ -13,10 +13,11 @@ const CONTAINERS_MAX: usize = 32;
 const VOLUMES_MAX: usize = 100;
 const NAME_BYTES_MAX: usize = 63;
 const NAME_MESSAGE: &str = "must be 1 to 63 lower-case letters, digits and hyphens";
-/// The agent has directories with these names where a persistent volume would be linked.
+/// Persistent volumes cannot have these names, because the agent creates such directories in the
+/// sandbox.
 const SANDBOX_DIRECTORIES: [&str; 2] = ["containers", "tasks"];
 
-/// How paths in an app begin, and what a pod has in their place.
+/// Maps path prefixes in an app's JSON to the corresponding paths in a pod's JSON.
 const POD_PATHS: [(&str, &str); 9] = [
     ("/portDefinitions", "/containers"),
     ("/container/portMappings", "/containers"),
@@ -29,7 +30,7 @@ const POD_PATHS: [(&str, &str); 9] = [
     ("/instances", "/scaling/instances"),
 ];
 
-/// The same for one container.
+/// Maps path prefixes in an app's JSON to the corresponding paths in a pod's container.
 const CONTAINER_PATHS: [(&str, &str); 8] = [
     ("/cmd", "/exec"),
     ("/args", "/exec"),
@@ -46,7 +47,8 @@ fn is_name(name: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(allowed)
 }
 
-/// The rest of a path is dropped, because the lists of an app have other indices.
+/// Translates the path of a problem by the first matching prefix in `names`. The rest of the path
+/// is dropped, because list indices differ between apps and pods.
 fn rename(path: &mut String, names: &[(&str, &str)]) {
     if let Some((_, own)) = names.iter().find(|(start, _)| path.starts_with(start)) {
         *path = String::from(*own);
@@ -54,6 +56,7 @@ fn rename(path: &mut String, names: &[(&str, &str)]) {
 }
 
 impl Rules<'_> {
+    /// Rejects a change that would turn an app into a pod, or the reverse.
     pub(super) fn same_kind(&mut self, before: Option<&App>) {
         let message = match before.map(|before| (before.pod.is_some(), self.app.pod.is_some())) {
             Some((true, false)) => "is the id of a pod: use /v2/pods, or remove the pod first",
@@ -63,7 +66,8 @@ impl Rules<'_> {
         self.require(false, "/id", message);
     }
 
-    /// Call this after the rules that pods share with apps.
+    /// Validates a pod and its containers. Call this after the rules that pods share with apps,
+    /// because it also translates the paths of their problems.
     pub(super) fn pod(&mut self, pod: &Pod) {
         for problem in &mut self.problems {
             rename(&mut problem.path, &POD_PATHS);
@@ -82,8 +86,14 @@ impl Rules<'_> {
         let checks = containers.iter().filter(|own| own.has_health_check);
         let is_divided = ports.fold(0, usize::saturating_add) == app.ports.len()
             && checks.count() == app.health_checks.len()
-            && (app.health_checks.iter()).all(|check| check.protocol.is_by_agent())
-            && (app.container.iter()).all(|own| own.kind == ContainerKind::Mesos);
+            && app
+                .health_checks
+                .iter()
+                .all(|check| check.protocol.is_by_agent())
+            && app
+                .container
+                .iter()
+                .all(|own| own.kind == ContainerKind::Mesos);
         if !is_divided {
             let message = "each port and each health check must belong to one container";
             return self.require(false, "/containers", message);
@@ -116,7 +126,8 @@ impl Rules<'_> {
             rules.member(app, pod, own);
             for mut problem in rules.problems {
                 rename(&mut problem.path, &CONTAINER_PATHS);
-                (self.problems).push(problem.under(&format!("/containers({index})")));
+                self.problems
+                    .push(problem.under(&format!("/containers({index})")));
             }
         }
     }
@@ -153,7 +164,8 @@ impl Rules<'_> {
         }
     }
 
-    /// `self.app` is the container `own` of the app `whole`.
+    /// Validates the container `own` of the pod `whole`. `self.app` is that container as a
+    /// standalone app.
     fn member(&mut self, whole: &App, pod: &Pod, own: &PodContainer) {
         self.require(is_name(&own.name), "/name", NAME_MESSAGE);
         let fits = Task::fits_container(&whole.id, &own.name);

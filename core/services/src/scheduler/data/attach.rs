@@ -1,8 +1,8 @@
-//! The orders of users that give volumes to an app, and take them away.
+//! Requests that attach volumes to an app, or detach them.
 
 use super::kept::Keeping;
 use super::stray::{Stray, StrayState};
-use super::{DAY, Services, Turn, of_app, refusal};
+use super::{DAY, Services, Turn, of_app, volume_error};
 use crate::api::{Error, KillCause, Retention, VolumeState};
 use crate::definition::{App, Definition, PathId, Version};
 use crate::service::{Detached, Past};
@@ -13,7 +13,8 @@ use alloc::vec::Vec;
 use core::cmp::Reverse;
 use tepui_core::resources::Scalar;
 
-/// The sizes of a stray's volumes in the order of the app's, if it has exactly these volumes.
+/// Returns the sizes of a stray's volumes, in the order in which `app` defines them. Returns `None`
+/// unless the stray has exactly the volumes of `app`.
 fn sizes_for(key: &str, stray: &Stray, app: &App) -> Option<Vec<Scalar>> {
     let wanted = app.persistent_volumes();
     if wanted.len() != stray.volumes.len() {
@@ -23,39 +24,52 @@ fn sizes_for(key: &str, stray: &Stray, app: &App) -> Option<Vec<Scalar>> {
     for (index, (path, _)) in wanted.iter().enumerate() {
         let id = format!("{key}.{index}");
         let mut volumes = stray.volumes.iter();
-        let found = volumes.find(|one| one.persistence_id == id && one.container_path == *path)?;
+        let found =
+            volumes.find(|volume| volume.persistence_id == id && volume.container_path == *path)?;
         sizes.push(found.size);
     }
     Some(sizes)
 }
 
 impl Services {
-    /// The definition that a volume without an app has had. For a stray, it is the current one.
+    /// Returns the app definition that belongs to an unattached volume. A stray has no stored
+    /// definition, so it gets the app's current one if the role and the paths match.
     fn definition_of_unattached(&self, key: &str) -> Result<Arc<Definition>, Error> {
-        let missing = || refusal(format!("{key} is not a kept, replaced or spare volume."));
+        let missing = || volume_error(format!("{key} is not a kept, replaced or spare volume."));
         if let Some(kept) = self.kept.get(key).filter(|kept| kept.agent.is_some()) {
-            return (self.catalog.archive.get(&kept.app, kept.version)).ok_or_else(missing);
+            return self
+                .catalog
+                .archive
+                .get(&kept.app, kept.version)
+                .ok_or_else(missing);
         }
         let stray = self.data.strays.get(key);
         let stray = stray.filter(|stray| stray.state != StrayState::Abandoned);
-        let (stray, id) = stray.zip(PathId::of_volume(key)).ok_or_else(missing)?;
-        let paths: Vec<&str> = (stray.volumes.iter().map(|one| &*one.container_path)).collect();
+        let stray = stray.ok_or_else(missing)?;
+        let id = PathId::of_volume(key).ok_or_else(missing)?;
+        let paths: Vec<&str> = stray
+            .volumes
+            .iter()
+            .map(|volume| &*volume.container_path)
+            .collect();
         let needs = format!("the role {} and the volumes {paths:?}", stray.role);
         let Some(definition) = self.catalog.app(&id) else {
-            return Err(refusal(format!(
-                "The definition of {id} is not stored. Run it first, with {needs}, and then take \
-                 {key} back."
+            return Err(volume_error(format!(
+                "The definition of {id} is not stored. Run it first, with {needs}, and then \
+                 undelete {key}."
             )));
         };
         let app = &definition.app;
         if self.role_of(Some(app)) != stray.role || sizes_for(key, stray, app).is_none() {
-            let message = format!("{id} cannot use {key}: it needs {needs}, in their first order.");
-            return Err(refusal(message));
+            let message =
+                format!("{id} cannot use {key}: it needs {needs}, in their original order.");
+            return Err(volume_error(message));
         }
         Ok(Arc::clone(definition))
     }
 
-    /// Checks [`crate::Change::Attach`]. Returns the definition that the volumes had.
+    /// Validates [`crate::Change::Attach`]. Returns the newest of the definitions that the volumes
+    /// belonged to.
     pub(in super::super) fn check_attach(
         &self,
         volumes: &BTreeSet<Arc<str>>,
@@ -68,49 +82,55 @@ impl Services {
         let newest = definitions
             .iter()
             .max_by_key(|one| one.version)
-            .ok_or_else(|| refusal("Name at least one volume.".into()))?;
+            .ok_or_else(|| volume_error("Name at least one volume.".into()))?;
         let id = &newest.app.id;
         let app = &self.catalog.app(id).unwrap_or(newest).app;
-        let suits = |one: &Arc<Definition>| {
-            (&one.app.id, one.app.has_group_role) == (id, app.has_group_role)
-                && app.can_use_volumes_of(&one.app)
+        let suits = |definition: &Arc<Definition>| {
+            (&definition.app.id, definition.app.has_group_role) == (id, app.has_group_role)
+                && app.can_use_volumes_of(&definition.app)
         };
         if !definitions.iter().all(suits) {
             let message = format!("All volumes must have the app, role, paths and types of {id}.");
-            return Err(refusal(message));
+            return Err(volume_error(message));
         }
-        let own = self.attached_keys(id);
-        if let Some(key) = replace.difference(&own).next() {
-            return Err(refusal(format!("{key} is not a volume of {id}.")));
+        let attached = self.attached_keys(id);
+        if let Some(key) = replace.difference(&attached).next() {
+            return Err(volume_error(format!("{key} is not a volume of {id}.")));
         }
-        let most = own.len().max(app.most_instances() as usize);
+        let limit = attached.len().max(app.most_instances() as usize);
         // Otherwise it would be unclear which of the volumes the instances use.
-        if !own.is_empty() && own.len() - replace.len() + volumes.len() > most {
+        if !attached.is_empty() && attached.len() - replace.len() + volumes.len() > limit {
             let message = format!("{id} has volumes for its instances: name those to replace.");
-            return Err(refusal(message));
+            return Err(volume_error(message));
         }
         Ok(Arc::clone(newest))
     }
 
-    /// The volumes of an app that exists.
+    /// Returns the keys of the volumes that are attached to an app; none if the app was removed.
     fn attached_keys(&self, id: &PathId) -> BTreeSet<Arc<str>> {
         let service = self.catalog.app(id).and(self.services.get(id));
-        let own = service.iter().flat_map(|one| one.reservations());
-        own.map(|(key, _)| Arc::clone(key)).collect()
+        let attached = service.iter().flat_map(|one| one.reservations());
+        attached.map(|(key, _)| Arc::clone(key)).collect()
     }
 
-    /// Makes [`crate::Change::Attach`]. The new volumes take the places of the replaced ones in the
-    /// order of use, so that no instance starts on a volume that was scaled away.
-    pub(in super::super) fn exchange(
+    /// Applies [`crate::Change::Attach`]: detaches `replace` and attaches `volumes`.
+    ///
+    /// The new volumes inherit the replaced ones' positions in the order of use, so that no
+    /// instance starts on a volume that a scale-down had left idle.
+    pub(in super::super) fn swap_volumes(
         &mut self,
         volumes: &BTreeSet<Arc<str>>,
         replace: &BTreeSet<Arc<str>>,
         turn: &mut Turn<'_>,
     ) {
-        let is_spare =
-            |key| (self.kept.get(key)).is_some_and(|one| one.state == VolumeState::Spare);
-        // A move copies whatever the app has, so it says nothing about the disputed volumes.
-        let is_choice = !volumes.iter().any(is_spare);
+        let is_spare = |key| {
+            self.kept
+                .get(key)
+                .is_some_and(|one| one.state == VolumeState::Spare)
+        };
+        // A spare is a copy of the app's current volume, so attaching one does not resolve a
+        // dispute.
+        let resolves_dispute = !volumes.iter().any(is_spare);
         let id = volumes.first().and_then(|key| PathId::of_volume(key));
         // During a dispute, the replaced volume may have the data of another instance.
         let otherwise = match id.as_ref().and_then(|id| self.dispute_of(id)) {
@@ -119,44 +139,53 @@ impl Services {
         };
         for key in replace {
             let retention = self.retention_without_app(key, otherwise);
-            self.take_from_app(key, retention, turn);
+            self.detach_as_replaced(key, retention, turn);
         }
-        let ranked = |keys: &BTreeSet<Arc<str>>| {
-            let ranked = |key: &Arc<str>| {
-                let stopped_at = self.kept.get(key)?.past.stopped_at;
-                Some((stopped_at.map(Reverse), Arc::clone(key)))
-            };
-            BTreeSet::from_iter(keys.iter().filter_map(ranked))
+        let in_order_of_use = |keys: &BTreeSet<Arc<str>>| {
+            let mut ordered = BTreeSet::new();
+            for key in keys {
+                if let Some(kept) = self.kept.get(key) {
+                    ordered.insert((kept.past.stopped_at.map(Reverse), Arc::clone(key)));
+                }
+            }
+            ordered
         };
-        for ((_, key), (place, _)) in ranked(volumes).into_iter().zip(ranked(replace)) {
+        let incoming = in_order_of_use(volumes);
+        let outgoing = in_order_of_use(replace);
+        for ((_, key), (rank, _)) in incoming.into_iter().zip(outgoing) {
             if let Some(kept) = self.kept.get_mut(&key) {
-                kept.past.stopped_at = place.map(|Reverse(at)| at);
+                kept.past.stopped_at = rank.map(|Reverse(at)| at);
             }
         }
-        volumes.iter().for_each(|key| self.attach(key, turn));
-        if let Some(id) = id.filter(|_| is_choice) {
+        for key in volumes {
+            self.attach(key, turn);
+        }
+        if resolves_dispute && let Some(id) = id {
             self.end_disputes_if_decided(&id, turn);
         }
     }
 
-    /// Once a user has given each instance a volume, the app's other volumes no longer stop it.
+    /// Resolves an app's disputed volumes once a user has given every instance a volume. They are
+    /// then kept indefinitely, and no longer block the app.
     fn end_disputes_if_decided(&mut self, id: &PathId, turn: &mut Turn<'_>) {
         let instances = self
             .catalog
             .app(id)
-            .map_or(0, |one| one.app.most_instances());
-        // A stopped app does not show how many volumes it needs.
+            .map_or(0, |definition| definition.app.most_instances());
+        // For a suspended app, it is unknown how many volumes it needs.
         if instances == 0 || self.attached_keys(id).len() < instances as usize {
             return;
         }
-        let kept = of_app(&self.kept, id).filter(|(_, one)| one.retention == Retention::Disputed);
-        let strays = of_app(&self.data.strays, id).filter(|(_, one)| one.is_disputed());
+        let kept =
+            of_app(&self.kept, id).filter(|(_, volume)| volume.retention == Retention::Disputed);
+        let strays = of_app(&self.data.strays, id).filter(|(_, stray)| stray.is_disputed());
         let disputed = kept.map(|(key, _)| key).chain(strays.map(|(key, _)| key));
         for key in disputed.cloned().collect::<Vec<_>>() {
             self.keep_indefinitely(&key, turn);
         }
     }
 
+    /// Keeps an unattached volume until a user wipes or undeletes it, without blocking its app.
     fn keep_indefinitely(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) {
         self.set_retention(key, Retention::Indefinite, turn);
         if let Some(mut stray) = self.data.strays.get(key).cloned() {
@@ -165,27 +194,33 @@ impl Services {
         }
     }
 
-    /// No user could look at a volume while its agent is away, so such a volume does not expire.
+    /// Returns the retention for a volume that is being detached: `Lost` if its agent is absent,
+    /// and `otherwise` if not. Users cannot inspect a volume on an absent agent, so it must not
+    /// expire.
     fn retention_without_app(&self, key: &str, otherwise: Retention) -> Retention {
-        let home = self.home_of(key);
+        let home = self.recorded_agent_id(key);
         match home.and_then(|agent_id| self.shared.hosts.absence(agent_id)) {
             Some(_) => Retention::Lost,
             None => otherwise,
         }
     }
 
-    /// Takes a volume from an app that exists, kills its task, and keeps it as a replaced one.
-    pub(super) fn take_from_app(
+    /// Kills the task on an attached volume, detaches the volume, and keeps it as `Replaced`. Does
+    /// nothing if the app was removed or the volume is not attached.
+    pub(super) fn detach_as_replaced(
         &mut self,
         key: &Arc<str>,
         retention: Retention,
         turn: &mut Turn<'_>,
     ) {
         let definition = PathId::of_volume(key).and_then(|id| self.catalog.app(&id).cloned());
-        let Some(definition) = definition.filter(|_| self.attached_agent(key).is_some()) else {
+        let Some(definition) = definition else {
             return;
         };
-        self.touch(&definition.app.id, turn, |service, cx| {
+        if self.attached_agent(key).is_none() {
+            return;
+        }
+        self.touch_service(&definition.app.id, turn, |service, cx| {
             let task_id = service.task_on(key)?.id.clone();
             service.kill(&task_id, KillCause::Requested, cx)
         });
@@ -198,7 +233,7 @@ impl Services {
         self.keep(key, &definition, keeping, turn);
     }
 
-    /// Gives a volume to its app, if that exists.
+    /// Attaches a stray or kept volume to its app, if that app exists.
     pub(in super::super) fn attach(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) {
         let definition = PathId::of_volume(key).and_then(|id| self.catalog.app(&id).cloned());
         let Some(definition) = definition else {
@@ -227,10 +262,11 @@ impl Services {
             return;
         };
         let id = &definition.app.id;
-        self.touch(id, turn, |service, cx| service.attach(key, detached, cx));
+        self.touch_service(id, turn, |service, cx| service.attach(key, detached, cx));
     }
 
-    /// Handles [`crate::Request::SetAside`].
+    /// Handles [`crate::Request::SetAside`]: keeps the volume indefinitely, and lets its app
+    /// continue without it.
     pub(in super::super) fn set_aside(
         &mut self,
         key: &Arc<str>,
@@ -243,17 +279,17 @@ impl Services {
                 && task.unreachable_since.is_none()
             {
                 let message = format!("{} uses this volume: scale {id} down first.", task.id);
-                return Err(refusal(message));
+                return Err(volume_error(message));
             }
             let retention = self.retention_without_app(key, Retention::Indefinite);
-            self.take_from_app(key, retention, turn);
+            self.detach_as_replaced(key, retention, turn);
             self.shared.hosts.forget_copies(key, turn.step);
             return Ok(());
         }
         let state = self.kept.get(key).map(|kept| kept.state);
         if state == Some(VolumeState::Spare) {
             let message = format!("{key} is a spare volume: attach it or wipe it.");
-            return Err(refusal(message));
+            return Err(volume_error(message));
         }
         let stray = self.data.strays.get(key).map(|stray| stray.state);
         if state.is_none() && matches!(stray, None | Some(StrayState::Abandoned)) {

@@ -1,6 +1,6 @@
-//! Orders to delete volumes. An order is stored until the agent reports that it has deleted them.
+//! Deletes volumes. Each deletion is stored until the agent confirms it.
 
-use super::{DAY, Services, Turn, after, refusal, restored_deadline};
+use super::{DAY, Services, Turn, after, restored_deadline, volume_error};
 use crate::api::{Deletion, DeletionCause, Error, Event};
 use crate::definition::{App, PathId};
 use crate::keys::{self, DELETION};
@@ -20,28 +20,30 @@ use tepui_core::time::Now;
 use tepui_core::wire::{self, DecodeError};
 use tepui_workload::Agent;
 
-/// If the agent returns later than this, its volumes are unknown ones.
-const ORDER_LASTS: Duration = DAY.saturating_mul(30);
+/// How long a deletion is remembered. If the agent returns later, its volumes are listed as
+/// unknown.
+const RECORD_LIFETIME: Duration = DAY.saturating_mul(30);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Order {
+#[serde(rename = "Order")]
+pub(super) struct DeletionRecord {
     deletion: Arc<Deletion>,
     role: Role,
-    /// False if the agent is not known to have the volumes.
+    /// Whether the volumes are known to still exist on the agent.
     is_pending: bool,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Deletions {
-    orders: BTreeMap<Arc<str>, Order>,
+    orders: BTreeMap<Arc<str>, DeletionRecord>,
     pending: BTreeSet<Arc<str>>,
-    /// The last `DESTROY` of each order, if this leader has sent one.
+    /// The last `DESTROY` operation that this leader has sent for each volume key.
     sent: BTreeMap<Arc<str>, OperationId>,
     /// The reverse of `sent`.
     by_operation: BTreeMap<OperationId, Arc<str>>,
 }
 
-/// Where the volumes of a removed record are.
+/// The location of volumes whose record was just removed.
 struct Location {
     agent_id: AgentId,
     agent: Option<Arc<Agent>>,
@@ -51,8 +53,8 @@ struct Location {
 
 impl Deletions {
     pub(super) fn store_all(&self, writes: &mut crate::Writes) {
-        for (name, order) in &self.orders {
-            writes.put(keys::key(DELETION, name), wire::encode(order));
+        for (name, record) in &self.orders {
+            writes.put(keys::key(DELETION, name), wire::encode(record));
         }
     }
 
@@ -63,22 +65,22 @@ impl Deletions {
     ) -> Result<Deletions, DecodeError> {
         let mut deletions = Deletions::default();
         for (key, bytes) in keys::with_prefix(entries, DELETION) {
-            let order: Order = wire::decode(bytes)?;
-            let end = restored_deadline(now, after(order.deletion.at, ORDER_LASTS));
+            let record: DeletionRecord = wire::decode(bytes)?;
+            let end = restored_deadline(now, after(record.deletion.at, RECORD_LIFETIME));
             shared.timers.set(Timer::Forget(key.into()), end);
-            deletions.insert(order);
+            deletions.insert(record);
         }
         Ok(deletions)
     }
 
-    fn insert(&mut self, order: Order) {
-        let key = Arc::clone(&order.deletion.key);
-        if order.is_pending {
+    fn insert(&mut self, record: DeletionRecord) {
+        let key = Arc::clone(&record.deletion.key);
+        if record.is_pending {
             self.pending.insert(Arc::clone(&key));
         } else {
             self.pending.remove(&key);
         }
-        self.orders.insert(key, order);
+        self.orders.insert(key, record);
     }
 
     fn forget_sent(&mut self, key: &str) {
@@ -87,7 +89,8 @@ impl Deletions {
         }
     }
 
-    fn note_sent(&mut self, key: &Arc<str>, id: &OperationId) {
+    /// Remembers `id` as the latest `DESTROY` operation for the volume `key`.
+    fn record_sent(&mut self, key: &Arc<str>, id: &OperationId) {
         self.forget_sent(key);
         self.sent.insert(Arc::clone(key), id.clone());
         self.by_operation.insert(id.clone(), Arc::clone(key));
@@ -103,15 +106,16 @@ impl Deletions {
 }
 
 impl Services {
-    /// The volumes that are to be deleted, and that their agents still have.
+    /// The deletions that agents have not carried out yet.
     #[must_use]
     pub fn pending_deletions(&self) -> Vec<Arc<Deletion>> {
         let deletions = &self.data.deletions;
         let orders = deletions.pending.iter().map(|key| &deletions.orders[key]);
-        orders.map(|order| Arc::clone(&order.deletion)).collect()
+        orders.map(|record| Arc::clone(&record.deletion)).collect()
     }
 
-    /// Orders the deletion of a volume, whatever its state is. A task may still be ending on it.
+    /// Schedules the deletion of a volume in any state. A task may still be stopping on it; the
+    /// data is destroyed when the agent next offers it.
     pub(in super::super) fn delete(
         &mut self,
         key: &Arc<str>,
@@ -133,28 +137,30 @@ impl Services {
             at: turn.now.wall,
         });
         turn.emit(Event::VolumeDeleted(Arc::clone(&deletion)));
-        let order = Order {
+        let record = DeletionRecord {
             deletion,
             role: location.role,
             is_pending: location.exists,
         };
-        self.put_order(order, turn);
-        let end = turn.now.mono + ORDER_LASTS;
+        self.store_deletion(record, turn);
+        let end = turn.now.mono + RECORD_LIFETIME;
         self.shared.timers.set(Timer::Forget(Arc::clone(key)), end);
         self.shared.sweep(turn.now);
     }
 
-    fn put_order(&mut self, order: Order, turn: &mut Turn<'_>) {
-        let name = keys::key(DELETION, &order.deletion.key);
-        turn.step.put(name, wire::encode(&order));
-        self.data.deletions.insert(order);
+    fn store_deletion(&mut self, record: DeletionRecord, turn: &mut Turn<'_>) {
+        let name = keys::key(DELETION, &record.deletion.key);
+        turn.step.put(name, wire::encode(&record));
+        self.data.deletions.insert(record);
     }
 
+    /// Returns the role of the app's group if the app uses it, and the scheduler's role otherwise.
     pub(super) fn role_of(&self, app: Option<&App>) -> Role {
         let own = app.and_then(App::group_role);
         own.unwrap_or(&self.shared.config.role).clone()
     }
 
+    /// Removes the record of a stray, kept or attached volume, and returns where the volume is.
     fn remove_record(
         &mut self,
         app: &PathId,
@@ -171,7 +177,7 @@ impl Services {
         }
         if let Some(kept) = self.kept.get(key) {
             let definition = self.catalog.archive.get(app, kept.version);
-            let role = self.role_of(definition.as_ref().map(|one| &*one.app));
+            let role = self.role_of(definition.as_ref().map(|definition| &*definition.app));
             let kept = self.remove_kept(key, turn)?;
             return Some(Location {
                 agent_id: kept.agent_id,
@@ -181,8 +187,8 @@ impl Services {
             });
         }
         let definition = self.services.get(app)?.active();
-        let role = self.role_of(definition.map(|one| &*one.app));
-        let detached = self.touch(app, turn, |service, cx| service.detach(key, cx))??;
+        let role = self.role_of(definition.map(|definition| &*definition.app));
+        let detached = self.touch_service(app, turn, |service, cx| service.detach(key, cx))??;
         Some(Location {
             agent_id: detached.agent.id.clone(),
             agent: Some(detached.agent),
@@ -199,19 +205,19 @@ impl Services {
     ) -> Result<(), Error> {
         let missing = || Error::NoVolume(key.as_ref().into());
         let id = PathId::of_volume(key).ok_or_else(missing)?;
-        self.home_of(key).ok_or_else(missing)?;
+        self.recorded_agent_id(key).ok_or_else(missing)?;
         if self.attached_agent(key).is_some()
             && let Some(task) = self.services[&id].task_on(key)
         {
             let message = format!("{} uses this volume: scale {id} down first.", task.id);
-            return Err(refusal(message));
+            return Err(volume_error(message));
         }
         self.delete(key, DeletionCause::Wiped, turn);
         Ok(())
     }
 
-    /// Deletes the volumes that a removed app still has. It has some only if the scheduler kept no
-    /// volumes when the app was removed.
+    /// Deletes the volumes that are still attached to a removed app. There are some only if
+    /// `keep_volumes` was zero when the app was removed.
     pub(in super::super) fn delete_with_app(&mut self, id: &PathId, turn: &mut Turn<'_>) {
         let own = self
             .services
@@ -221,35 +227,38 @@ impl Services {
         let keys: Vec<Arc<str>> = own.map(|(key, _)| Arc::clone(key)).collect();
         for key in &keys {
             if self.services[id].is_unverified(key) {
-                // The removal may have been undone after the backup. Without a record, the volume
-                // is listed as unknown when it is offered.
-                self.with(id, turn, |service, cx| service.detach(key, cx));
+                // The record comes from a backup, and the removal may have been undone since. So
+                // only drop the record: the volume is listed as unknown when it is offered.
+                self.with_service(id, turn, |service, cx| service.detach(key, cx));
             } else {
                 self.delete(key, DeletionCause::AppRemoved, turn);
             }
         }
     }
 
-    /// Call this when a reservation with an order is offered.
+    /// Sends `DESTROY` for an offered reservation whose deletion is scheduled.
     pub(super) fn carry_out_deletion(&mut self, key: &Arc<str>, agent_id: &AgentId, now: Now) {
-        let Some(order) = self.data.deletions.orders.get(key) else {
+        let Some(record) = self.data.deletions.orders.get(key) else {
             return;
         };
-        // The masters' timeline shows this id.
-        let cause = order.deletion.cause.name();
+        // The cause is part of the id because the masters' timeline shows it.
+        let cause = record.deletion.cause.name();
         let id = format!("{cause}.{}", UpdateId::draw(&mut self.shared.rng));
-        let id = OperationId::new(&id).expect("it is short and plain");
-        // Without the order, a later offer of CPUs that were reserved before a teardown would look
-        // like another scheduler's. So the report of this operation must not end such an order.
+        let id = OperationId::new(&id).expect("a cause and a UUID form a valid operation id");
+        // A finished operation removes the deletion record only if it is tracked here. Keep the
+        // record for a reservation without volumes or from before a teardown: otherwise a later
+        // offer of its CPUs would look like another scheduler's reservation.
         let offered = self.shared.pool.offered(key, agent_id);
         if offered.is_some_and(|one| one.is_of_this_framework && !one.volumes.is_empty()) {
-            self.data.deletions.note_sent(key, &id);
+            self.data.deletions.record_sent(key, &id);
         }
         self.shared.pool.destroy(key, agent_id, id);
-        // The operations may be lost. The next offer shows whether they were.
+        // The operations may be lost, so request another offer to check the result.
         self.shared.sweep(now);
     }
 
+    /// Acknowledges the status of an operation, and forgets a volume once its `DESTROY` has
+    /// finished.
     pub(in super::super) fn on_operation_status(
         &mut self,
         status: &OperationStatus,
@@ -272,43 +281,45 @@ impl Services {
         }
     }
 
-    /// Ends the wait for volumes that their agent does not offer, as when an earlier leader has
-    /// received the report of their deletion. The order stays, in case they appear again.
+    /// Marks a deletion as no longer pending if its agent sends offers without the volume. This
+    /// happens when a previous leader received the confirmation. The record stays, in case the
+    /// volume reappears.
     pub(super) fn notice_missing_deletions(&mut self, turn: &mut Turn<'_>) {
         let deletions = &self.data.deletions;
         let pool = &self.shared.pool;
         let mut missing = Vec::new();
         for key in &deletions.pending {
-            let order = &deletions.orders[key];
-            let agent_id = &order.deletion.agent_id;
+            let record = &deletions.orders[key];
+            let agent_id = &record.deletion.agent_id;
             let lacks_volume = |id: &AgentId| {
-                pool.has_offer_from(id, &order.role) && pool.offers_volume(key, id).is_none()
+                pool.has_offer_from(id, &record.role) && pool.offers_volume(key, id).is_none()
             };
             let is_missing = if pool.agent(agent_id).is_some() {
                 !deletions.sent.contains_key(key) && lacks_volume(agent_id)
             } else {
                 // The host may return under a new id, and then never reports the deletion.
-                let host = order.deletion.host.as_ref();
+                let host = record.deletion.host.as_ref();
                 let mut agents = pool.new_agents().iter();
                 agents.any(|agent| Some(&agent.hostname) == host && lacks_volume(&agent.id))
             };
             if is_missing && !self.has_task_on(key) {
-                missing.push(order.clone());
+                missing.push(record.clone());
             }
         }
-        for mut order in missing {
-            order.is_pending = false;
-            self.put_order(order, turn);
+        for mut record in missing {
+            record.is_pending = false;
+            self.store_deletion(record, turn);
         }
     }
 
-    /// The master may have lost the reports of the operations that are under way.
+    /// Forgets which `DESTROY` operations are in flight. Call this after subscribing, because the
+    /// master may have lost their results.
     pub(in super::super) fn forget_sent_deletions(&mut self) {
         self.data.deletions.sent.clear();
         self.data.deletions.by_operation.clear();
     }
 
-    /// Removes an order, or the record of a reservation that was never seen.
+    /// Removes the deletion record or the stray record of a volume, and cancels its expiry timer.
     pub(in super::super) fn forget_volume(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) {
         let deletions = &mut self.data.deletions;
         if deletions.orders.remove(key).is_some() {

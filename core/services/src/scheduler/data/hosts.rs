@@ -1,4 +1,4 @@
-//! Follows the agents that have volumes. [`Hosts`](crate::service::Hosts) has the records.
+//! Tracks the agents that have volumes. The records are in [`Hosts`](crate::service::Hosts).
 
 use super::{Services, Turn};
 use crate::api::{Absence, AbsenceKind, Retention, Task};
@@ -14,26 +14,35 @@ use tepui_core::model::{Reason, TaskState, TaskStatus};
 use tepui_core::time::Now;
 use tepui_workload::OfferedReservation;
 
-/// How often the master is asked about an agent whose volume is awaited or is offered by another.
+/// How often to query the master about an agent, while an app waits for its volume or a second
+/// agent offers that volume.
 const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 
 impl Services {
+    /// Schedules the next round of probes `after` from now, unless an earlier one is scheduled.
     fn plan_probes(&mut self, after: Duration, now: Now) {
         let at = now.mono + after;
-        if (self.shared.timers.at(&Timer::Hosts)).is_none_or(|planned| at < planned) {
+        if self
+            .shared
+            .timers
+            .at(&Timer::Hosts)
+            .is_none_or(|planned| at < planned)
+        {
             self.shared.timers.set(Timer::Hosts, at);
         }
     }
 
-    /// Call this after an app was steered.
+    /// Starts probing the agents of an app's volumes if the app is waiting for them. Call this
+    /// after [`Service::converge`].
     pub(in super::super) fn watch_hosts_of(&mut self, id: &PathId, now: Now) {
-        if (self.services.get(id)).is_some_and(Service::awaits_volumes) {
+        if self.services.get(id).is_some_and(Service::awaits_volumes) {
             self.data.waiting.insert(id.clone());
             self.plan_probes(PROBE_INTERVAL, now);
         }
     }
 
-    /// Whether the agent of an offer is the agent `home` under a new id.
+    /// Decides whether the agent that offers the volume `key` is the recorded agent `home` under a
+    /// new id. If not, it is recorded as a possible clone.
     pub(super) fn is_successor(
         &mut self,
         key: &Arc<str>,
@@ -43,16 +52,25 @@ impl Services {
     ) -> bool {
         let agent = &offered.agent;
         let now = turn.now;
-        let has_moved = (self.agent_with(key)).is_some_and(|former| !is_same_host(former, agent));
-        // The rollback of a removal gives a kept volume back, without a look at its host.
-        let is_timed = (self.kept.get(key)).is_some_and(|kept| kept.retention == Retention::Timed);
+        let has_moved = self
+            .agent_with(key)
+            .is_some_and(|previous| !is_same_host(previous, agent));
+        // A kept volume counts as used, because rolling back the removal of its app reattaches it
+        // without checking its host.
+        let is_timed = self
+            .kept
+            .get(key)
+            .is_some_and(|kept| kept.retention == Retention::Timed);
         let is_used = self.attached_agent(key).is_some() || is_timed;
         let hosts = &mut self.shared.hosts;
         let is_successor = match hosts.absence(home).map(|absence| absence.kind) {
+            // The recorded agent is still in the cluster, so this is a different host.
             None => false,
-            // A clone that first boots after its original has left is accepted by the master.
+            // The master accepts a clone that first boots after the original has left, so a
+            // different address is the only sign of it.
             Some(AbsenceKind::Gone | AbsenceKind::Removed) if has_moved && is_used => {
-                // The original may return under a new id, and then become unreachable.
+                // Remember the clone: the original may return under a new id, and then become
+                // unreachable.
                 hosts.mark_copy(key, agent, turn.step);
                 false
             }
@@ -61,19 +79,25 @@ impl Services {
         if is_successor {
             hosts.forget_duplicate(key, &agent.id);
         } else {
-            hosts.note_duplicate(key, home, agent, has_moved, now);
+            hosts.record_duplicate(key, home, agent, has_moved, now);
             self.plan_probes(Duration::ZERO, now);
         }
         is_successor
     }
 
+    /// Queries the master for the state of each agent whose volume an app waits for, or whose
+    /// volume a second agent offers. Repeats periodically while there are such agents.
     pub(in super::super) fn probe_hosts(&mut self, turn: &mut Turn<'_>) {
         let services = &self.services;
         let hosts = &mut self.shared.hosts;
         hosts.expire_duplicates(turn.now.mono);
-        (self.data.waiting).retain(|id| services.get(id).is_some_and(Service::awaits_volumes));
+        self.data
+            .waiting
+            .retain(|id| services.get(id).is_some_and(Service::awaits_volumes));
         let duplicates = hosts.duplicates();
-        let mut agents: BTreeSet<AgentId> = duplicates.map(|(_, one)| one.home.clone()).collect();
+        let mut agents: BTreeSet<AgentId> = duplicates
+            .map(|(_, duplicate)| duplicate.home.clone())
+            .collect();
         if agents.is_empty() && self.data.waiting.is_empty() {
             return;
         }
@@ -83,13 +107,13 @@ impl Services {
         }
         let mut tasks = Vec::new();
         for agent_id in agents {
-            // Only an unreachable agent can change its state without an offer.
+            // A gone or removed agent can only come back by sending offers, so it needs no probe.
             let kind = hosts.absence(&agent_id).map(|absence| absence.kind);
             if matches!(kind, None | Some(AbsenceKind::Unreachable)) {
                 tasks.push((hosts.probe(&agent_id, self.shared.term), Some(agent_id)));
             }
         }
-        if self.shared.is_informed && !tasks.is_empty() {
+        if self.shared.is_reconciled && !tasks.is_empty() {
             turn.step.call(Call::Reconcile { tasks });
         }
         self.plan_probes(PROBE_INTERVAL, turn.now);
@@ -101,7 +125,11 @@ impl Services {
             return;
         };
         let is_final = status.state != TaskState::Unreachable;
-        if !(self.shared.hosts).on_answer(agent_id, &status.task_id, is_final) {
+        if !self
+            .shared
+            .hosts
+            .on_answer(agent_id, &status.task_id, is_final)
+        {
             return;
         }
         let kind = match status.state {
@@ -109,12 +137,18 @@ impl Services {
             TaskState::GoneByOperator => AbsenceKind::Gone,
             TaskState::Unknown => AbsenceKind::Removed,
             // The agent is registered, and does not have the task.
-            _ => return (self.shared.hosts).on_registered(agent_id, turn.now.mono, turn.step),
+            _ => {
+                self.shared
+                    .hosts
+                    .on_registered(agent_id, turn.now.mono, turn.step);
+                return;
+            }
         };
-        self.note_absence(agent_id, kind, status, turn);
+        self.record_absence(agent_id, kind, status, turn);
     }
 
-    fn note_absence(
+    /// Records that an agent is not in the cluster.
+    fn record_absence(
         &mut self,
         agent_id: &AgentId,
         kind: AbsenceKind,
@@ -122,14 +156,20 @@ impl Services {
         turn: &mut Turn<'_>,
     ) {
         let since = status.unreachable_at.unwrap_or(turn.now.wall);
-        if (self.shared.hosts).set_absent(agent_id, Absence { kind, since }, turn.step) {
-            // An agent that has offered this agent's volumes can take them over now.
+        if self
+            .shared
+            .hosts
+            .set_absent(agent_id, Absence { kind, since }, turn.step)
+        {
+            // Request offers: another agent that offered this agent's volumes may now take them
+            // over.
             self.shared.sweep(turn.now);
         }
     }
 
-    /// Call this after the status of a task was handled. `task` is as it was before.
-    pub(in super::super) fn note_status_on_volume(
+    /// Updates what is known about a volume and its agent from the status of the task on it. Call
+    /// this after the status was handled, with the task as it was before.
+    pub(in super::super) fn on_status_of_volume_task(
         &mut self,
         task: &Task,
         status: &TaskStatus,
@@ -141,33 +181,36 @@ impl Services {
         let agent_id = &task.agent.id;
         match status.state {
             TaskState::Unreachable => {
-                self.note_absence(agent_id, AbsenceKind::Unreachable, status, turn);
+                self.record_absence(agent_id, AbsenceKind::Unreachable, status, turn);
             }
             TaskState::Gone if status.reason == Some(Reason::AgentRemoved) => {
-                self.note_absence(agent_id, AbsenceKind::Removed, status, turn);
+                self.record_absence(agent_id, AbsenceKind::Removed, status, turn);
             }
             TaskState::GoneByOperator => {
-                self.note_absence(agent_id, AbsenceKind::Gone, status, turn);
-                // A record from a backup may name a former id of a host that is still there.
+                self.record_absence(agent_id, AbsenceKind::Gone, status, turn);
+                // A record from a backup may contain the previous id of a host that is still there.
                 let service = self.services.get(task.app_id());
                 let is_verified = service.is_some_and(|one| !one.is_unverified(key));
-                // As in Marathon, an instance starts anew. Its volume is still not deleted.
+                // As in Marathon, the instance restarts with an empty volume. Unlike there, the old
+                // volume is not deleted.
                 if self.shared.config.keep_volumes.is_zero() && is_verified {
-                    self.take_from_app(key, Retention::Lost, turn);
+                    self.detach_as_replaced(key, Retention::Lost, turn);
                 }
             }
             TaskState::Running => {
                 self.shared.hosts.set_present(agent_id, turn.step);
-                // The task has had the volume since before the backup.
-                self.with(task.app_id(), turn, |service, cx| {
+                // A task runs on the volume, so the record from the backup is still correct.
+                self.with_service(task.app_id(), turn, |service, cx| {
                     service.set_unverified(key, false, cx);
                 });
             }
             _ => {}
         }
-        // Only statuses of the agent itself have an id.
+        // Only statuses that come from the agent itself have an update id.
         if status.update_id.is_some() {
-            (self.shared.hosts).on_sign_of_life(agent_id, turn.now.mono, turn.step);
+            self.shared
+                .hosts
+                .on_sign_of_life(agent_id, turn.now.mono, turn.step);
         }
     }
 

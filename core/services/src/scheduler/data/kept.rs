@@ -1,9 +1,10 @@
-//! Volumes that belong to no app for a while: those of removed apps, replaced ones, and spares.
+//! Volumes that are temporarily not attached to an app: those of removed apps, replaced volumes,
+//! and spares.
 //!
-//! They hold only their disk space. A reservation moves between an app and this list in one step,
-//! so it always has an owner.
+//! Only their disk space stays reserved. A reservation moves between an app and this list within
+//! one step, so it always has an owner.
 
-use super::{DAY, Services, Turn, after, refusal, restored_deadline};
+use super::{DAY, Services, Turn, after, restored_deadline, volume_error};
 use crate::api::{DeletionCause, Error, Retention, VolumeState};
 use crate::catalog::Archive;
 use crate::definition::{Definition, PathId, Version};
@@ -22,9 +23,10 @@ use tepui_core::wire::{self, DecodeError};
 use tepui_workload::{Agent, Fit, Needs, OfferedReservation};
 
 const SPARES_MAX: usize = 1_000;
-/// A connected agent offers a replaced volume within this time, also after a long grace period.
+/// A connected agent offers a replaced volume within this time, even after a long grace period.
 const SEEN_WITHIN: Duration = Duration::from_secs(3600);
-/// The release 0.2.0 does not read [`Retention`], and deletes every kept volume at its `until`.
+/// The keep time of volumes that never expire. Release 0.2.0 ignores [`Retention`], and deletes
+/// every kept volume at its `until`.
 const NO_END: Duration = DAY.saturating_mul(100 * 365);
 
 pub type KeptVolumes = BTreeMap<Arc<str>, Kept>;
@@ -32,26 +34,28 @@ pub type KeptVolumes = BTreeMap<Arc<str>, Kept>;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Kept {
     pub(super) app: PathId,
-    /// The definition with its paths and sizes. It has a reference in the archive.
+    /// The version of the app that defines the volumes' paths and sizes. Holds a reference in the
+    /// archive.
     pub(super) version: Version,
     pub(super) state: VolumeState,
     pub(super) agent_id: AgentId,
     /// `None` until a spare was offered with its volumes.
     pub(super) agent: Option<Arc<Agent>>,
     pub(super) is_confirmed: bool,
-    /// For a removal, its version.
+    /// When the volume was detached. If its app was removed, this is the version of that change.
     pub(super) since: Version,
-    /// It counts only for [`Retention::Timed`].
+    /// When the volume expires. Used only with [`Retention::Timed`].
     pub(super) until: Wall,
     pub(super) past: Past,
     #[serde(default)]
     pub(super) retention: Retention,
-    /// Whether it was replaced, and its agent has not offered it since. That agent may be lost.
+    /// Whether the volume was replaced, and its agent has not offered it since. That agent may be
+    /// lost.
     #[serde(default)]
     pub(super) is_unseen: bool,
 }
 
-/// How a reservation that leaves its app is kept.
+/// How to keep a reservation that is detached from its app.
 #[derive(Clone, Copy)]
 pub(super) struct Keeping {
     pub state: VolumeState,
@@ -60,6 +64,7 @@ pub(super) struct Keeping {
     pub retention: Retention,
 }
 
+/// Loads the kept volumes, and sets their expiry timers.
 pub fn restore(
     now: Now,
     entries: &Entries,
@@ -69,7 +74,7 @@ pub fn restore(
     let mut all = KeptVolumes::new();
     for (key, bytes) in keys::with_prefix(entries, KEPT) {
         let kept: Kept = wire::decode(bytes)?;
-        // An earlier release has led meanwhile. It has destroyed the volume, and left this entry.
+        // A leader of an earlier release has destroyed the volume without deleting this entry.
         if archive.get(&kept.app, kept.version).is_none() {
             continue;
         }
@@ -85,6 +90,7 @@ pub fn restore(
 }
 
 impl Services {
+    /// Stores the record of a kept volume, and cancels its expiry unless its retention is `Timed`.
     fn put_kept(&mut self, key: &Arc<str>, mut kept: Kept, turn: &mut Turn<'_>) {
         if kept.retention != Retention::Timed {
             kept.until = after(turn.now.wall, NO_END);
@@ -100,9 +106,12 @@ impl Services {
         self.touch_app_of(key, turn);
     }
 
+    /// Adds a kept volume that expires after `time`.
     fn add_kept(&mut self, key: &Arc<str>, kept: Kept, time: Duration, turn: &mut Turn<'_>) {
         self.catalog.archive.retain(&kept.app, kept.version);
-        (self.shared.timers).set(Timer::Kept(Arc::clone(key)), turn.now.mono + time);
+        self.shared
+            .timers
+            .set(Timer::Kept(Arc::clone(key)), turn.now.mono + time);
         self.shared.sweep(turn.now);
         self.put_kept(key, kept, turn);
     }
@@ -113,14 +122,18 @@ impl Services {
         retention: Retention,
         turn: &mut Turn<'_>,
     ) {
-        assert_ne!(retention, Retention::Timed, "a keep time needs its timer");
+        assert_ne!(
+            retention,
+            Retention::Timed,
+            "use resume_keep_time, which sets the timer"
+        );
         if let Some(mut kept) = self.kept.get(key).cloned() {
             kept.retention = retention;
             self.put_kept(key, kept, turn);
         }
     }
 
-    /// Lets a volume from a backup expire at `until`.
+    /// Schedules a kept volume from a backup to expire at `until`.
     pub(super) fn resume_keep_time(&mut self, key: &Arc<str>, until: Wall, turn: &mut Turn<'_>) {
         let Some(mut kept) = self.kept.get(key).cloned() else {
             return;
@@ -132,36 +145,47 @@ impl Services {
         self.put_kept(key, kept, turn);
     }
 
-    /// Removes the record. The caller must record the reservation's new owner in the same step.
+    /// Removes the record of a kept volume. The caller must record the reservation's new owner in
+    /// the same step.
     pub(super) fn remove_kept(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) -> Option<Kept> {
         let kept = self.kept.remove(key)?;
         self.data.lost.remove(key);
         turn.step.delete(keys::key(KEPT, key));
-        (self.catalog.archive).release(&kept.app, kept.version, turn.step);
+        self.catalog
+            .archive
+            .release(&kept.app, kept.version, turn.step);
         self.shared.timers.cancel(&Timer::Kept(Arc::clone(key)));
         self.shared.sweep(turn.now);
         self.touch_app_of(key, turn);
         Some(kept)
     }
 
-    /// Call this at the end of a volume's keep time.
+    /// Handles the end of a volume's keep time. Deletes the volume, unless that could lose data
+    /// that no user has had a chance to look at.
     pub(in super::super) fn expire(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) {
         let Some(kept) = self.kept.get(key) else {
             return;
         };
-        // A volume from a backup may have been taken back and kept again before the rescue.
-        let rescued_at = (self.data.search.rescued_at()).filter(|at| kept.since.0 <= *at);
-        let earliest = rescued_at.map(|at| after(at, self.shared.config.keep_volumes.max(DAY)));
         if kept.is_unseen {
+            // The agent has not offered the volume since it was replaced, so it may be down.
             self.set_retention(key, Retention::Lost, turn);
-        } else if let Some(until) = earliest.filter(|until| kept.until < *until) {
-            self.resume_keep_time(key, until, turn);
-        } else {
-            self.delete(key, DeletionCause::Expired, turn);
+            return;
         }
+        // The record may be from a backup, and the volume may have been undeleted and kept again
+        // since. So it gets a full keep time from the rescue of the masters.
+        if let Some(rescued_at) = self.data.search.rescued_at()
+            && kept.since.0 <= rescued_at
+        {
+            let earliest = after(rescued_at, self.shared.config.keep_volumes.max(DAY));
+            if kept.until < earliest {
+                self.resume_keep_time(key, earliest, turn);
+                return;
+            }
+        }
+        self.delete(key, DeletionCause::Expired, turn);
     }
 
-    /// Takes a reservation from its app, and keeps it.
+    /// Detaches a reservation from its app, and adds it to the kept volumes.
     pub(super) fn keep(
         &mut self,
         key: &Arc<str>,
@@ -170,7 +194,7 @@ impl Services {
         turn: &mut Turn<'_>,
     ) {
         let id = &definition.app.id;
-        let detached = self.touch(id, turn, |service, cx| service.detach(key, cx));
+        let detached = self.touch_service(id, turn, |service, cx| service.detach(key, cx));
         let Some(detached) = detached.flatten() else {
             return;
         };
@@ -213,13 +237,15 @@ impl Services {
         }
     }
 
-    /// The volumes that the change with this version has left behind.
+    /// Returns the keys of the volumes whose apps were removed by the change with this version.
     pub(in super::super) fn kept_since(&self, version: Version) -> Vec<Arc<str>> {
         let all = self.kept.iter();
         let left = all.filter(|(_, one)| one.state == VolumeState::Kept && one.since == version);
         left.map(|(key, _)| Arc::clone(key)).collect()
     }
 
+    /// Handles [`crate::Request::Spare`]: records empty volumes for one instance of an app, to be
+    /// created on an agent. Returns their key.
     pub(in super::super) fn add_spare(
         &mut self,
         id: &PathId,
@@ -231,7 +257,7 @@ impl Services {
             .app(id)
             .ok_or_else(|| Error::NoApp(id.clone()))?;
         if !definition.app.is_resident() {
-            return Err(refusal(format!("{id} has no persistent volume.")));
+            return Err(volume_error(format!("{id} has no persistent volume.")));
         }
         let spares = self
             .kept
@@ -239,7 +265,7 @@ impl Services {
             .filter(|one| one.state == VolumeState::Spare);
         if spares.count() >= SPARES_MAX {
             let message = format!("There are {SPARES_MAX} spare volumes: wipe some.");
-            return Err(refusal(message));
+            return Err(volume_error(message));
         }
         let kept = Kept {
             app: id.clone(),
@@ -260,8 +286,9 @@ impl Services {
         Ok(key)
     }
 
-    /// Call this when a kept reservation is offered. Only its volumes stay reserved.
-    pub(super) fn claim_kept(
+    /// Handles an offer of a kept reservation: releases everything but its volumes, and updates the
+    /// record.
+    pub(super) fn on_kept_offered(
         &mut self,
         key: &Arc<str>,
         offered: &OfferedReservation,
@@ -271,18 +298,20 @@ impl Services {
             return;
         };
         let agent_id = &offered.agent.id;
-        let is_being_made = before.agent.is_none();
+        let is_being_created = before.agent.is_none();
         if offered.volumes.is_empty() {
-            // A task is still ending on the volumes, or their creation was lost.
+            // The offer has no volumes. Either a task is still stopping on them, or their creation
+            // was lost. Only in the second case can the reservation be released.
             let is_unverified = matches!(before.retention, Retention::Unverified(_));
-            if !is_being_made && !is_unverified && !self.has_task_on(key) {
+            if !is_being_created && !is_unverified && !self.has_task_on(key) {
                 self.unreserve(key, agent_id, turn.now);
             }
             return;
         }
         let pool = &mut self.shared.pool;
-        if !is_being_made {
-            pool.fit(turn.now, (key, agent_id), &Needs::default(), None);
+        if !is_being_created {
+            // Empty needs release the CPUs and memory beside the volumes.
+            pool.fit(turn.now, key, agent_id, &Needs::default(), None);
         } else if let Some(definition) = self.catalog.archive.get(&before.app, before.version) {
             // A spare with several volumes is complete only with all of them.
             let needs = spare_needs(&definition, &self.shared.config);
@@ -298,6 +327,7 @@ impl Services {
         kept.past.has_volumes = true;
         let is_late = before.is_unseen && after(kept.since.0, SEEN_WITHIN) < turn.now.wall;
         kept.is_unseen = false;
+        // The agent was away while the app continued, so a user must decide about this data.
         if kept.retention == Retention::Lost || (kept.retention == Retention::Timed && is_late) {
             kept.retention = Retention::Returned(turn.now.wall);
         }
@@ -307,7 +337,7 @@ impl Services {
     }
 
     /// Reserves and creates the spares whose agents have sent offers.
-    pub(in super::super) fn make_spares(&mut self, now: Now) {
+    pub(in super::super) fn create_spares(&mut self, now: Now) {
         let Shared { pool, config, .. } = &mut self.shared;
         let mut is_waiting = false;
         for (key, kept) in self.kept.iter().filter(|(_, kept)| kept.agent.is_none()) {
@@ -316,13 +346,14 @@ impl Services {
             };
             let needs = spare_needs(&definition, config);
             let on = &kept.agent_id;
-            let fit = pool.fit(now, (key, on), &needs, config.principal.as_deref());
-            is_waiting |= matches!(fit, Fit::Exact | Fit::Changed);
+            let fit = pool.fit(now, key, on, &needs, config.principal.as_deref());
             if matches!(fit, Fit::Exact | Fit::Changed) {
+                is_waiting = true;
                 pool.reuse(key, on, &needs);
             }
         }
         if is_waiting {
+            // Only a later offer confirms that the volumes were created.
             pool.wake_at(now.mono + Duration::from_secs(1));
         }
     }

@@ -1,18 +1,19 @@
-//! The rule for data.
+//! Protects the data in persistent volumes, by two rules.
 //!
-//! 1. A volume is deleted only under a stored order with a [`DeletionCause`](crate::DeletionCause).
-//!    Only [`deletion`] stores such orders and sends `DESTROY`. A volume without a record is kept.
-//! 2. An app starts on an empty or an older copy of its data only if a user has said so. Otherwise
-//!    it waits: for the agent of its volume, or under a [`DataHold`].
+//! 1. A volume is deleted only if a deletion with a [`DeletionCause`](crate::DeletionCause) is
+//!    stored. Only [`deletion`] stores these and sends `DESTROY`. A volume without a record is
+//!    kept.
+//! 2. An app starts on an empty or older copy of its data only if a user has requested that.
+//!    Otherwise it waits, either for the agent of its volume or under a [`DataHold`].
 //!
 //! | module | contents |
 //! |---|---|
-//! | [`kept`] | volumes of removed apps, replaced ones, and spares |
+//! | [`kept`] | volumes of removed apps, replaced volumes, and spares |
 //! | [`stray`] | volumes without a stored definition |
-//! | [`attach`] | the orders that give volumes to an app, and take them away |
-//! | [`deletion`] | orders to delete, until the agent has carried them out |
+//! | [`attach`] | requests that attach volumes to an app, or detach them |
+//! | [`deletion`] | deletions, until the agent has carried them out |
 //! | [`reclaim`] | early deletion, if an app needs the disk space |
-//! | [`hosts`] | agents that are away, and clones |
+//! | [`hosts`] | absent agents, and clones |
 //! | [`rescue`] | records that come from a backup of the masters |
 //! | [`views`] | lists and warnings for users |
 
@@ -47,12 +48,12 @@ use tepui_core::time::{Now, Time, Wall};
 use tepui_core::wire::{self, DecodeError};
 use tepui_workload::{Agent, OfferedReservation};
 
-/// For how long a spare is kept, and a replaced volume at least.
+/// The keep time of a spare, and the minimum keep time of a replaced volume.
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// A new leader's clock may be far ahead, so nothing expires for this long after an election.
 const NEW_LEADER_WAITS: Duration = Duration::from_secs(3600);
 
-/// What is recorded about volumes, apart from the attached and the kept ones.
+/// All records about volumes, except for attached and kept volumes.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Records {
     deletions: deletion::Deletions,
@@ -75,7 +76,7 @@ pub fn trace_records(tracer: &mut tepui_schema::Tracer) {
     use crate::keys::{ABSENT, AUTHORS, COPIES, DELETION, SEARCH, STRAY};
     tracer.trace::<crate::Absence>(ABSENT);
     tracer.trace::<alloc::vec::Vec<Arc<Agent>>>(COPIES);
-    tracer.trace::<deletion::Order>(DELETION);
+    tracer.trace::<deletion::DeletionRecord>(DELETION);
     tracer.trace::<stray::Stray>(STRAY);
     tracer.trace::<reclaim::Authors>(AUTHORS);
     tracer.trace::<rescue::Search>(SEARCH);
@@ -89,7 +90,9 @@ impl Records {
         shared: &mut Shared,
     ) -> Result<Records, DecodeError> {
         shared.hosts = Hosts::restore(entries)?;
-        let lost = (kept.iter()).filter(|(_, one)| one.retention == Retention::Lost);
+        let lost = kept
+            .iter()
+            .filter(|(_, volume)| volume.retention == Retention::Lost);
         Ok(Records {
             deletions: deletion::Deletions::restore(now, entries, shared)?,
             strays: stray::restore(now, entries, shared)?,
@@ -101,22 +104,24 @@ impl Records {
     }
 }
 
-fn refusal(message: String) -> Error {
+fn volume_error(message: String) -> Error {
     Error::invalid("/volumes", message)
 }
 
+/// Returns `start + time`, saturating on overflow.
 fn after(start: Wall, time: Duration) -> Wall {
     let millis = i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
     Wall(start.0.saturating_add(millis))
 }
 
-/// When a new leader lets something expire that an earlier leader has kept until `end`.
+/// Converts an expiry time that a previous leader stored to this leader's monotonic clock. The
+/// result is at least [`NEW_LEADER_WAITS`] from now.
 fn restored_deadline(now: Now, end: Wall) -> Time {
     let left = u64::try_from(end.0.saturating_sub(now.wall.0)).unwrap_or(0);
     now.mono + Duration::from_millis(left).max(NEW_LEADER_WAITS)
 }
 
-/// The entries whose keys name this app.
+/// Returns the entries of `volumes` that belong to the app `id`.
 fn of_app<'a, V>(
     volumes: &'a BTreeMap<Arc<str>, V>,
     id: &'a PathId,
@@ -124,7 +129,7 @@ fn of_app<'a, V>(
     let prefix = format!("{}.", id.flat());
     let from = volumes.range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded));
     let similar = from.take_while(move |(key, _)| key.starts_with(&prefix));
-    // The keys of the app `/db.old` begin like those of `/db`.
+    // The prefix is not enough: the keys of the app `/db.old` start like those of `/db`.
     similar.filter(move |(key, _)| PathId::of_volume(key).as_ref() == Some(id))
 }
 
@@ -145,20 +150,21 @@ impl Services {
         self.shared.hosts.store_all(writes);
     }
 
-    /// The agent of a volume that belongs to an app.
+    /// Returns the agent of a volume that is attached to an app.
     pub(super) fn attached_agent(&self, key: &str) -> Option<&Arc<Agent>> {
         self.services.get(&PathId::of_volume(key)?)?.agent_of(key)
     }
 
-    /// The agent that has offered a volume, whatever its state is.
+    /// Returns the agent of a kept, stray or attached volume. `None` for a spare that is not
+    /// created yet.
     fn agent_with(&self, key: &str) -> Option<&Arc<Agent>> {
         let kept = self.kept.get(key).and_then(|kept| kept.agent.as_ref());
         let stray = self.data.strays.get(key).map(|stray| &stray.agent);
         kept.or(stray).or_else(|| self.attached_agent(key))
     }
 
-    /// The agent on which a volume is recorded.
-    fn home_of(&self, key: &str) -> Option<&AgentId> {
+    /// Returns the id of the agent on which a kept, stray or attached volume is recorded.
+    fn recorded_agent_id(&self, key: &str) -> Option<&AgentId> {
         if let Some(kept) = self.kept.get(key) {
             return Some(&kept.agent_id);
         }
@@ -171,7 +177,8 @@ impl Services {
         service.is_some_and(|service| service.task_on(key).is_some())
     }
 
-    /// Whether offers are needed to see a volume as soon as its agent has it free.
+    /// Whether the scheduler must keep receiving offers, in order to see a volume as soon as it is
+    /// offered.
     pub(super) fn awaits_volumes(&self) -> bool {
         self.data.deletions.has_pending()
             || self.data.search.is_open()
@@ -184,7 +191,8 @@ impl Services {
         for offer in offers {
             self.shared.hosts.set_present(&offer.agent_id, turn.step);
         }
-        let is_first = !core::mem::replace(&mut self.data.search.has_offers, true);
+        let is_first = !self.data.search.has_offers;
+        self.data.search.has_offers = true;
         if is_first || !self.shared.pool.new_agents().is_empty() {
             self.extend_search(turn.now);
         }
@@ -196,6 +204,8 @@ impl Services {
         }
     }
 
+    /// Handles one offered reservation according to its record: scheduled for deletion, unknown,
+    /// kept, stray or attached.
     fn review_reservation(
         &mut self,
         key: &Arc<str>,
@@ -205,9 +215,10 @@ impl Services {
         if self.data.deletions.contains(key) {
             return self.carry_out_deletion(key, &offered.agent.id, turn.now);
         }
-        let Some(home) = self.home_of(key).cloned() else {
+        let Some(home) = self.recorded_agent_id(key).cloned() else {
             return self.on_unrecorded(key, offered, turn);
         };
+        // Ignore a clone's copy of the volume.
         if home != offered.agent.id && !self.is_successor(key, &home, offered, turn) {
             return;
         }
@@ -216,23 +227,26 @@ impl Services {
             self.verify(key, offered, turn);
         }
         if self.kept.contains_key(key) {
-            self.claim_kept(key, offered, turn);
+            self.on_kept_offered(key, offered, turn);
         } else if self.data.strays.contains_key(key) {
-            self.claim_stray(key, offered, turn);
+            self.on_stray_offered(key, offered, turn);
         } else if let Some(id) = PathId::of_volume(key) {
             let agent_id = &offered.agent.id;
-            self.touch(&id, turn, |service, cx| service.claim(key, agent_id, cx));
+            self.touch_service(&id, turn, |service, cx| {
+                service.on_reservation_offered(key, agent_id, cx)
+            });
         }
     }
 
-    /// Frees a reservation that has no volumes, and so no data.
+    /// Releases a reservation that has no volumes, and therefore no data.
     fn unreserve(&mut self, key: &str, agent_id: &AgentId, now: Now) {
         self.shared.pool.unreserve(key, agent_id);
-        // The operation may be lost. The next offer shows whether it was.
+        // The operation may be lost, so request another offer to check the result.
         self.shared.sweep(now);
     }
 
-    /// Call this before an app is steered.
+    /// Recomputes whether the state of an app's volumes blocks its launches. Call this before
+    /// [`Service::converge`].
     pub(super) fn update_data_hold(&mut self, id: &PathId) {
         let active = self.services.get(id).and_then(|service| service.active());
         let hold = if !active.is_some_and(|active| active.app.is_resident()) {
@@ -247,25 +261,27 @@ impl Services {
         }
     }
 
-    /// Whether the search after a rescue is open. Apps with volumes start no task until its end.
+    /// Whether agents are still being searched for volumes after a rescue of the masters. Apps with
+    /// volumes start no task until the search is over.
     #[must_use]
     pub fn is_searching(&self) -> bool {
         self.data.search.is_open()
     }
 
-    /// What keeps the tasks of an app from starting, if that has volumes.
+    /// Returns what blocks the launches of an app with volumes: a disputed volume, or the search
+    /// after a rescue.
     pub(super) fn hold_of_volumes(&self, id: &PathId) -> Option<DataHold> {
         let searching = self.data.search.open_since().map(DataHold::Searching);
         self.dispute_of(id).or(searching)
     }
 
-    /// The hold for the disputed volume of an app that was found last.
+    /// Returns the hold for the app's most recently found disputed volume, if it has any.
     fn dispute_of(&self, id: &PathId) -> Option<DataHold> {
         let kept = of_app(&self.kept, id)
-            .filter(|(_, one)| one.retention == Retention::Disputed)
+            .filter(|(_, volume)| volume.retention == Retention::Disputed)
             .filter_map(|(key, one)| Some((one.since.0, key, one.agent.as_ref()?)));
         let strays = of_app(&self.data.strays, id)
-            .filter(|(_, one)| one.is_disputed())
+            .filter(|(_, stray)| stray.is_disputed())
             .map(|(key, one)| (one.since, key, &one.agent));
         let (since, key, agent) = kept.chain(strays).max_by_key(|(since, ..)| *since)?;
         Some(DataHold::Disputed {
@@ -275,13 +291,15 @@ impl Services {
         })
     }
 
-    /// Steers the app of a volume at the end of the step, because its hold may have changed.
+    /// Schedules the app of a volume to converge at the end of the step, because its hold may have
+    /// changed.
     fn touch_app_of(&mut self, key: &str, turn: &mut Turn<'_>) {
         if let Some(id) = PathId::of_volume(key) {
-            self.touch(&id, turn, |_, _| ());
+            self.touch_service(&id, turn, |_, _| ());
         }
     }
 
+    /// Checks the invariant that no volume has two records.
     pub(super) fn volumes_have_one_owner(&self) -> Result<(), String> {
         let attached = self.services.values().flat_map(Service::reservations);
         let others = self.kept.keys().chain(self.data.strays.keys());

@@ -1,5 +1,4 @@
-//! Deletes kept volumes before their time if an app needs their disk space, as far as
-//! [`Reclaim`] allows that.
+//! Deletes kept volumes early if an app needs their disk space and [`Reclaim`] allows it.
 
 use super::{Services, Turn};
 use crate::Reclaim;
@@ -18,8 +17,8 @@ use tepui_core::wire::{self, DecodeError};
 /// With more authors than this, an app reclaims only its own volumes.
 const AUTHORS_MAX: usize = 8;
 
-/// The permissions of the last caller who has changed an app's definition, and of all who have
-/// scaled it since. Administrators are left out, because they may wipe every volume.
+/// The permissions of an app's authors: the last caller who changed its definition, and everyone
+/// who has scaled it since. Administrators are left out, because they may wipe every volume.
 pub(super) type Authors = Vec<Rights>;
 
 const NO_PERMISSION: &[Rights] = &[Rights {
@@ -49,11 +48,12 @@ fn needs_disk(app: &App) -> bool {
 }
 
 impl Services {
-    /// Call this after a caller with these permissions has made a change.
-    pub(in super::super) fn note_author(
+    /// Records the caller's permissions for each app that `plan` creates or changes. They later
+    /// decide whose kept volumes the app may reclaim.
+    pub(in super::super) fn record_author(
         &mut self,
         plan: &Deployment,
-        rights: &Rights,
+        permissions: &Rights,
         turn: &mut Turn<'_>,
     ) {
         for app in &plan.apps {
@@ -66,13 +66,15 @@ impl Services {
                 };
                 scaled == *after.app
             });
-            let mut authors = match is_scaled {
-                true => self.authors_of(&app.id).to_vec(),
-                false => Vec::new(),
+            // Scaling adds an author. Any other change replaces them all.
+            let mut authors = if is_scaled {
+                self.authors_of(&app.id).to_vec()
+            } else {
+                Vec::new()
             };
             let author = Rights {
-                may: rights.may.clone(),
-                apps: rights.apps.clone(),
+                may: permissions.may.clone(),
+                apps: permissions.apps.clone(),
                 ..Rights::default()
             };
             if !author.is_admin() && !authors.contains(&author) {
@@ -82,19 +84,22 @@ impl Services {
                 authors = NO_PERMISSION.to_vec();
             }
             if self.shared.config.reclaim == Reclaim::Never || !needs_disk(&after.app) {
-                // The setting may be changed later, and earlier authors must not count then.
+                // Authors are not tracked for this app. That may change later, and outdated authors
+                // must not count then.
                 self.forget_authors(&app.id, turn);
                 continue;
             }
             if authors == self.authors_of(&app.id) {
                 continue;
             }
-            (turn.step).put(keys::key(AUTHORS, &app.id), wire::encode(&authors));
+            turn.step
+                .put(keys::key(AUTHORS, &app.id), wire::encode(&authors));
             self.data.authors.insert(app.id.clone(), authors);
         }
     }
 
-    /// Without a record, the app is from an earlier release, or from an insecure cluster.
+    /// Returns the permissions of an app's authors. An app without a record comes from an earlier
+    /// release or an insecure cluster, and the `reclaim` setting decides for it.
     fn authors_of(&self, id: &PathId) -> &[Rights] {
         match (self.data.authors.get(id), self.shared.config.reclaim) {
             (Some(authors), _) => authors,
@@ -116,11 +121,12 @@ impl Services {
     /// Whether the authors of the app `waiting` could wipe the volumes of the app `owner`.
     fn could_wipe(&self, waiting: &PathId, owner: &PathId) -> bool {
         let object = Object::app(owner.as_str());
-        let may_wipe = |rights: &Rights| rights.allows(Action::UpdateApps, &object);
+        let may_wipe = |permissions: &Rights| permissions.allows(Action::UpdateApps, &object);
         waiting == owner || self.authors_of(waiting).iter().all(may_wipe)
     }
 
-    /// Deletes the oldest kept volumes on an agent where a waiting app lacks only their space.
+    /// For each agent, finds the first `waiting` app that would fit there without some kept
+    /// volumes, and deletes those volumes, oldest first.
     pub(in super::super) fn reclaim(&mut self, waiting: &[PathId], turn: &mut Turn<'_>) {
         if !self.may_reclaim() {
             return;
@@ -145,9 +151,13 @@ impl Services {
                 continue;
             };
             let chosen = waiting.iter().find_map(|id| {
-                let allowed = (volumes.iter()).filter(|(_, _, owner)| self.could_wipe(id, owner));
+                let allowed = volumes
+                    .iter()
+                    .filter(|(_, _, owner)| self.could_wipe(id, owner));
                 let keys: Vec<Arc<str>> = allowed.map(|(_, key, _)| Arc::clone(key)).collect();
-                self.with(id, turn, |service, cx| service.displaced(&agent, &keys, cx))?
+                self.with_service(id, turn, |service, cx| {
+                    service.volumes_to_reclaim(&agent, &keys, cx)
+                })?
             });
             for key in chosen.iter().flatten() {
                 self.delete(key, DeletionCause::Reclaimed, turn);

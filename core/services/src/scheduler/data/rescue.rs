@@ -1,8 +1,9 @@
-//! After a rescue of the masters, the records are those of a backup, and the agents may have newer
-//! volumes. So nothing expires and apps with volumes start no task until the agents were searched.
+//! After a rescue of the masters, the records come from a backup, and the agents may have newer
+//! volumes. So nothing expires and apps with volumes start no task until the agents have been
+//! searched.
 //!
-//! The agents show what has happened since the backup: a volume that belongs to an app has CPUs
-//! and memory reserved beside it, and one that was replaced or kept has not.
+//! Offers show what has happened since the backup: an attached volume has CPUs and memory reserved
+//! beside it, while a replaced or kept volume does not.
 
 use super::{Services, Turn};
 use crate::api::{Retention, VolumeState};
@@ -18,7 +19,7 @@ use tepui_core::time::{Now, Time, Wall};
 use tepui_core::wire::{self, DecodeError};
 use tepui_workload::OfferedReservation;
 
-/// The search ends when no further agent and no unknown task has appeared for this long.
+/// The search ends when no new agent and no unknown task has appeared for this long.
 const QUIET_FOR: Duration = Duration::from_secs(30);
 /// The search ends after this time even if agents or unknown tasks keep appearing.
 const SEARCH_MAX: Duration = Duration::from_secs(600);
@@ -32,7 +33,7 @@ pub(super) struct Search {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct SearchState {
     last: Option<Search>,
-    /// Whether the records are not marked as unverified yet.
+    /// Whether the rescue was just detected, and the records still have to be marked as unverified.
     is_new: bool,
     /// Whether any agent has sent an offer to this leader.
     pub has_offers: bool,
@@ -79,7 +80,7 @@ impl SearchState {
         self.open_since().is_some()
     }
 
-    /// The time of the rescue, while the search lasts.
+    /// Returns the time of the rescue if the search is still running.
     pub(super) fn open_since(&self) -> Option<Wall> {
         match self.last {
             Some(search) if !search.is_over => Some(search.rescued_at),
@@ -98,20 +99,30 @@ impl Services {
         self.store_search(turn.step);
         let mut attached: Vec<(PathId, Arc<str>)> = Vec::new();
         for (id, service) in &self.services {
-            attached.extend((service.reservations()).map(|(key, _)| (id.clone(), Arc::clone(key))));
+            attached.extend(
+                service
+                    .reservations()
+                    .map(|(key, _)| (id.clone(), Arc::clone(key))),
+            );
         }
         for (id, key) in &attached {
-            self.with(id, turn, |one, cx| one.set_unverified(key, true, cx));
+            self.with_service(id, turn, |service, cx| {
+                service.set_unverified(key, true, cx)
+            });
         }
         for (key, kept) in self.kept.clone() {
             if kept.state == VolumeState::Spare {
-                // It was attached or wiped since. If it exists, it is found as an unknown volume.
+                // The spare was attached or wiped after the backup. If it still exists, it will be
+                // listed as an unknown volume.
                 self.remove_kept(&key, turn);
             } else if !matches!(
                 kept.retention,
                 Retention::Disputed | Retention::Unverified(_)
             ) {
-                let until = (kept.retention == Retention::Timed).then_some(kept.until);
+                let until = match kept.retention {
+                    Retention::Timed => Some(kept.until),
+                    _ => None,
+                };
                 self.set_retention(&key, Retention::Unverified(until), turn);
             }
         }
@@ -123,7 +134,8 @@ impl Services {
         }
     }
 
-    /// Call this when an agent or an unknown task appears: it may have volumes.
+    /// Extends the search, up to its limit. Call this when an agent or an unknown task appears,
+    /// because it may have volumes.
     pub(in super::super) fn extend_search(&mut self, now: Now) {
         if self.data.search.is_open() {
             let end = (now.mono + QUIET_FOR).min(self.data.search.ends_by);
@@ -131,13 +143,15 @@ impl Services {
         }
     }
 
+    /// Ends the search for volumes and unblocks the apps, or postpones that while more volumes may
+    /// appear.
     pub(in super::super) fn on_search_timer(&mut self, turn: &mut Turn<'_>) {
-        // The volume of an unknown task is offered only after the task has ended.
+        // The volume of an unknown task is offered only after the task has been killed.
         let mut kills = self.shared.kills.tasks();
         let has_unknown_tasks = kills.any(|(task_id, _)| self.task(&task_id).is_none());
         drop(kills);
         let is_early = turn.now.mono < self.data.search.ends_by;
-        let has_seen_agents = self.shared.is_informed && self.data.search.has_offers;
+        let has_seen_agents = self.shared.is_reconciled && self.data.search.has_offers;
         if !has_seen_agents || (has_unknown_tasks && is_early) {
             let next = turn.now.mono + QUIET_FOR;
             return self.shared.timers.set(Timer::Search, next);
@@ -149,13 +163,15 @@ impl Services {
         self.touched.extend(self.services.keys().cloned());
     }
 
-    /// Compares an unverified record with an offer that has its volumes.
+    /// Checks a record from a backup against an offer of its volumes. If they disagree about
+    /// whether the volume is attached, it becomes disputed.
     pub(super) fn verify(
         &mut self,
         key: &Arc<str>,
         offered: &OfferedReservation,
         turn: &mut Turn<'_>,
     ) {
+        // Only an attached volume has CPUs and memory reserved beside it.
         let belongs_to_app = offered.has_other_resources;
         if let Some(kept) = self.kept.get_mut(key) {
             match kept.retention {
@@ -172,13 +188,19 @@ impl Services {
         let Some(id) = PathId::of_volume(key) else {
             return;
         };
-        if !(self.services.get(&id)).is_some_and(|service| service.is_unverified(key)) {
+        if !self
+            .services
+            .get(&id)
+            .is_some_and(|service| service.is_unverified(key))
+        {
             return;
         }
         if belongs_to_app {
-            self.with(&id, turn, |one, cx| one.set_unverified(key, false, cx));
+            self.with_service(&id, turn, |service, cx| {
+                service.set_unverified(key, false, cx)
+            });
         } else {
-            self.take_from_app(key, Retention::Disputed, turn);
+            self.detach_as_replaced(key, Retention::Disputed, turn);
         }
     }
 }

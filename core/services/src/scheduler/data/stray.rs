@@ -1,4 +1,4 @@
-//! Volumes without a stored definition. They are kept until a user wipes them or takes them back.
+//! Strays: volumes without a stored definition. They are kept until a user wipes or undeletes them.
 
 use super::{DAY, Services, Turn, after, restored_deadline};
 use crate::definition::PathId;
@@ -16,12 +16,13 @@ use tepui_workload::{Agent, Needs, OfferedReservation, OfferedVolume};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum StrayState {
-    /// An agent has offered them, and there was no record. Their app waits until a user decides.
+    /// An agent offered the volumes, and there was no record of them. Their app waits until a user
+    /// decides.
     Unknown,
-    /// Their app does not wait for them.
+    /// The volumes are kept, but do not block their app.
     SetAside,
-    /// They were requested, and neither an offer nor a task has shown them. Most likely they do not
-    /// exist. The record lasts for a day, so that they do not stop their app if they appear.
+    /// The volumes were requested, but no offer or task has confirmed them, so they probably do not
+    /// exist. The record is kept for a day, so that they do not block their app if they do appear.
     Abandoned,
 }
 
@@ -30,7 +31,7 @@ pub(super) struct Stray {
     pub state: StrayState,
     pub agent: Arc<Agent>,
     pub role: Role,
-    /// Empty while they are abandoned.
+    /// Empty in the state `Abandoned`.
     pub volumes: Vec<OfferedVolume>,
     pub since: Wall,
 }
@@ -59,6 +60,7 @@ pub(super) fn restore(
 }
 
 impl Services {
+    /// Stores the record of a stray. Only an abandoned stray expires.
     pub(super) fn put_stray(&mut self, key: &Arc<str>, stray: Stray, turn: &mut Turn<'_>) {
         let timer = Timer::Forget(Arc::clone(key));
         match stray.state {
@@ -78,7 +80,8 @@ impl Services {
         Some(stray)
     }
 
-    /// Call this when a reservation without any record is offered.
+    /// Handles an offered reservation that has no record. It is released if it has no volumes, and
+    /// recorded as an unknown stray otherwise.
     pub(super) fn on_unrecorded(
         &mut self,
         key: &Arc<str>,
@@ -87,10 +90,10 @@ impl Services {
     ) {
         let app = PathId::of_volume(key);
         if !offered.is_of_this_framework {
-            // It belongs to another scheduler with this role, unless this scheduler has made it
-            // under a framework id that a rescue has erased.
+            // The reservation belongs to another scheduler with the same role, unless this
+            // scheduler created it under a framework id that was lost in a rescue.
             let definition = app.as_ref().and_then(|id| self.catalog.app(id));
-            let has_namesake = definition.is_some_and(|one| one.app.is_resident());
+            let has_namesake = definition.is_some_and(|definition| definition.app.is_resident());
             if !has_namesake || !self.data.search.was_rescued() || offered.volumes.is_empty() {
                 return;
             }
@@ -109,11 +112,12 @@ impl Services {
             since: turn.now.wall,
         };
         self.put_stray(key, stray, turn);
-        self.claim_stray(key, offered, turn);
+        self.on_stray_offered(key, offered, turn);
     }
 
-    /// Call this when the reservation of a stray is offered. Only its volumes stay reserved.
-    pub(super) fn claim_stray(
+    /// Handles an offer of a stray's reservation: updates the record, and releases everything but
+    /// its volumes.
+    pub(super) fn on_stray_offered(
         &mut self,
         key: &Arc<str>,
         offered: &OfferedReservation,
@@ -130,7 +134,7 @@ impl Services {
         stray.volumes.clone_from(&offered.volumes);
         match stray.state {
             StrayState::Abandoned => stray.state = StrayState::SetAside,
-            // The record is from a backup, and an app has taken the volumes back since.
+            // The record is from a backup, and the volumes were attached to an app since then.
             StrayState::SetAside
                 if offered.has_other_resources && self.data.search.was_rescued() =>
             {
@@ -141,22 +145,26 @@ impl Services {
         if stray != *before {
             self.put_stray(key, stray, turn);
         }
-        let place = (&**key, &offered.agent.id);
-        (self.shared.pool).fit(turn.now, place, &Needs::default(), None);
+        // Empty needs release the CPUs and memory beside the volumes.
+        self.shared
+            .pool
+            .fit(turn.now, key, &offered.agent.id, &Needs::default(), None);
     }
 
-    /// Takes a reservation that was never seen from its app, which then makes another one.
+    /// Detaches a reservation that no offer or task ever confirmed, so that the app requests a new
+    /// one.
     pub(in super::super) fn abandon(&mut self, id: &PathId, key: &Arc<str>, turn: &mut Turn<'_>) {
         let Some(service) = self.services.get(id) else {
             return;
         };
         let is_unverified = service.is_unverified(key);
-        let role = self.role_of(service.active().map(|one| &*one.app));
-        let detached = self.touch(id, turn, |service, cx| service.detach(key, cx));
+        let role = self.role_of(service.active().map(|definition| &*definition.app));
+        let detached = self.touch_service(id, turn, |service, cx| service.detach(key, cx));
         let Some(detached) = detached.flatten() else {
             return;
         };
-        // It may have been used after the backup. Without a record, it is unknown if it appears.
+        // The reservation may have been used after the backup. Leave no record, so that it is
+        // listed as unknown if it appears.
         if is_unverified {
             return;
         }

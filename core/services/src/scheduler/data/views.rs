@@ -1,4 +1,4 @@
-//! The volumes as users see them, and what needs their attention.
+//! Lists volumes for users, and warns about those that need attention.
 
 use super::stray::StrayState;
 use super::{Services, of_app};
@@ -12,7 +12,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 impl Services {
-    /// The volumes with a definition: first those of apps, ordered by app, and then the others.
+    /// Lists the volumes that have a definition: first the attached ones, ordered by app, then the
+    /// kept ones.
     #[must_use]
     pub fn volumes(&self) -> Vec<VolumeView> {
         let hosts = &self.shared.hosts;
@@ -77,20 +78,23 @@ impl Services {
         views
     }
 
-    /// Everything about data that needs an operator, the critical warnings first.
+    /// Lists all problems with volumes that need an operator's attention, critical ones first.
     #[must_use]
     pub fn data_warnings(&self) -> Vec<DataWarning> {
         let mut warnings = Vec::new();
         for service in self.services.values() {
             warnings.extend(service.data_wait(&self.shared));
         }
-        let waiting: BTreeSet<PathId> = warnings.iter().map(|one| one.app.clone()).collect();
+        let waiting: BTreeSet<PathId> = warnings
+            .iter()
+            .map(|definition| definition.app.clone())
+            .collect();
         let duplicates = self.shared.hosts.duplicates().map(|(key, _)| key);
         let others = self.data.strays.keys().chain(duplicates);
         let mut apps: BTreeSet<PathId> = others.filter_map(|key| PathId::of_volume(key)).collect();
         apps.extend(self.kept.values().map(|kept| kept.app.clone()));
         for app in &apps {
-            // The wait for a disputed volume explains that volume already.
+            // Skip an app that waits for a disputed volume: the loop above has already reported it.
             if !waiting.contains(app) || self.dispute_of(app).is_none() {
                 warnings.extend(self.conflicts(app));
             }
@@ -99,6 +103,7 @@ impl Services {
         warnings
     }
 
+    /// Returns the first warning about the volumes of an app, if it has persistent volumes.
     pub(in super::super) fn why_data_conflict(&self, id: &PathId) -> Option<String> {
         if !self.catalog.app(id)?.app.is_resident() {
             return None;
@@ -107,7 +112,8 @@ impl Services {
         first.map(|warning| warning.text)
     }
 
-    /// The warnings about an app's volumes for which no instance waits.
+    /// Returns non-critical warnings about an app's volumes: disputed ones, lost ones that have
+    /// returned, and ones that two agents offer.
     fn conflicts(&self, app: &PathId) -> Vec<DataWarning> {
         let mut found = Vec::new();
         if let Some((since, mut text)) = self.dispute_of(app).and_then(|hold| hold.explain(app)) {

@@ -1,7 +1,7 @@
 //! Which agents and resources are chosen.
 
 use super::*;
-use crate::{GROUP_PATIENCE, Reason, TaskSpec};
+use crate::{GROUP_BY_TIMEOUT, Reason, TaskSpec};
 use proptest::prelude::*;
 use tepui_core::ids::TaskId;
 use tepui_core::model::Unavailability;
@@ -28,7 +28,7 @@ fn small_tasks_leave_large_agents_and_gpus_free() {
     ];
     assert_eq!(hosts(&offers, 2, 1, ""), "cpu=1");
     assert_eq!(hosts(&offers[..1], 2, 1, ""), "gpu=1");
-    // Taken in the order of arrival, the small tasks would leave no room for the large one.
+    // In the order of arrival, the small tasks would leave no capacity for the large one.
     let mut pool = pool(&sized(&[8, 2, 2, 2, 2]));
     for cpus in [2, 2, 2, 2, 8] {
         assert_eq!(place(&mut pool, &needs(cpus, &[]), 1, "").len(), 1);
@@ -95,7 +95,7 @@ fn a_full_or_missing_group_only_delays() {
         assert_eq!(counts(&all, "rack"), at_once);
         all.iter().for_each(|one| census.add(&one.agent));
         settle(&mut pool, 0, true);
-        assert_eq!(pool.deadline(), Some(Time::ZERO + GROUP_PATIENCE));
+        assert_eq!(pool.deadline(), Some(Time::ZERO + GROUP_BY_TIMEOUT));
         assert!(matches!(
             settle(&mut pool, 3_000, true)[..],
             [Call::Revive { .. }]

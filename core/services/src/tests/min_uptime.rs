@@ -3,7 +3,7 @@
 use super::*;
 
 /// The default of [`Config::min_uptime`].
-const TRIAL: Duration = Duration::from_secs(5);
+const MIN_UPTIME: Duration = Duration::from_secs(5);
 
 fn deployed(app: &App) -> Bench {
     let mut bench = Bench::with(Config::default());
@@ -29,12 +29,12 @@ fn a_version_that_dies_at_once_costs_only_what_the_strategy_allows() {
             for _ in 0..5 {
                 bench.reap();
                 let started = bench.start();
-                bench.wait(TRIAL - SECOND);
+                bench.wait(MIN_UPTIME - SECOND);
                 started.iter().for_each(|id| bench.report(id, end));
                 bench.wait(3 * SECOND);
             }
             assert!(bench.launched.len() > before + 2);
-            assert_eq!(bench.count("/web", Task::is_serving), left);
+            assert_eq!(bench.count("/web", Task::is_ready), left);
             assert_eq!(bench.services.deployments().len(), 1);
         }
     }
@@ -46,13 +46,13 @@ fn old_tasks_are_killed_when_the_trial_ends() {
     bench.change(Change::Restart(path("/web")));
     bench.start();
     assert!(bench.why("/web").contains("not for long enough"));
-    bench.wait(TRIAL - SECOND);
+    bench.wait(MIN_UPTIME - SECOND);
     assert_eq!(bench.count("/web", |task| task.kill.is_some()), 0);
     bench.wait(SECOND);
     assert_eq!(bench.reap(), 2);
     assert_eq!(bench.services.deployments(), []);
     bench.fail_over();
-    assert_eq!(bench.count("/web", Task::is_serving), 2);
+    assert_eq!(bench.count("/web", Task::is_ready), 2);
 }
 
 #[test]
@@ -60,12 +60,12 @@ fn a_trial_begins_again_after_a_failover_or_an_outage() {
     let mut bench = deployed(&app("/web", 1));
     bench.change(put(&with_cmd(&app("/web", 1), "two")));
     let new = bench.start().remove(0);
-    bench.wait(TRIAL - SECOND);
+    bench.wait(MIN_UPTIME - SECOND);
     bench.fail_over();
-    bench.wait(TRIAL - SECOND);
+    bench.wait(MIN_UPTIME - SECOND);
     bench.report(&new, TaskState::Unreachable);
     bench.report(&new, TaskState::Running);
-    bench.wait(TRIAL - SECOND);
+    bench.wait(MIN_UPTIME - SECOND);
     assert_eq!(bench.count("/web", |task| task.kill.is_some()), 0);
     bench.wait(SECOND);
     assert_eq!(bench.reap(), 1);

@@ -1,5 +1,5 @@
-//! What is free while one order of placements is tried, and the offers that are made of it. Only
-//! the differences to the export are stored, so a copy does not cost as much as the cluster.
+//! The free resources while one order of placements is simulated, and the offers generated from
+//! them. Only the differences from the export are stored, so cloning is cheap.
 
 use crate::agents::{Agents, add, subtract};
 use crate::quota::{Usage, bounded, cut};
@@ -19,9 +19,9 @@ use tepui_core::rng::SplitMix64;
 use tepui_core::scheduler::Event;
 use tepui_core::time::Now;
 use tepui_services::placement::Reservation;
-use tepui_workload::{Agent, Demand, Fit, GROUP_PATIENCE, Needs, Placement, Pool, Waiting};
+use tepui_workload::{Agent, Demand, Fit, GROUP_BY_TIMEOUT, Needs, Placement, Pool, Waiting};
 
-/// The steps that an offer costs.
+/// The computation steps that one offer costs.
 const OFFER_STEPS: u64 = 50;
 /// How many agents an explanation examines.
 const EXPLAINED_MAX: usize = 100;
@@ -29,29 +29,30 @@ const EXPLAINED_MAX: usize = 100;
 /// How the offers reach a scheduler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Arrival {
-    /// In growing batches. This is cheap, and right if only the number of tasks matters.
+    /// In growing batches, emptiest agents first. This is cheap, and sufficient if only the number
+    /// of tasks matters.
     EmptiestFirst,
     /// All at once, as when no other framework or role wants offers.
     Together,
-    /// The same, but ties between agents go the other way.
+    /// Like `Together`, but ties between agents are broken the other way.
     Reversed,
     /// One at a time, in the random order of this seed.
     Singly(u64),
 }
 
 #[derive(Clone, Debug)]
-pub struct Room<'a> {
+pub struct Available<'a> {
     pub agents: &'a Agents<'a>,
     changed: BTreeMap<usize, Resources>,
     closed: BTreeSet<usize>,
     usage: Usage,
-    /// An offer has at least one of these amounts.
+    /// The minimum sizes of an offer. An offer must contain at least one of them.
     least: Vec<Quantities>,
 }
 
-impl<'a> Room<'a> {
-    pub fn new(agents: &'a Agents<'a>) -> Room<'a> {
-        Room {
+impl<'a> Available<'a> {
+    pub fn new(agents: &'a Agents<'a>) -> Available<'a> {
+        Available {
             agents,
             changed: BTreeMap::new(),
             closed: BTreeSet::new(),
@@ -61,14 +62,16 @@ impl<'a> Room<'a> {
     }
 
     pub fn free(&self, agent: usize) -> &Resources {
-        (self.changed.get(&agent)).unwrap_or(&self.agents.all[agent].free)
+        self.changed
+            .get(&agent)
+            .unwrap_or(&self.agents.all[agent].free)
     }
 
     fn is_open(&self, agent: usize) -> bool {
         self.agents.all[agent].is_open && !self.closed.contains(&agent)
     }
 
-    /// Stops the offers of an agent.
+    /// Stops sending offers for an agent.
     pub fn close(&mut self, agent: usize) {
         if self.is_open(agent) && self.usage.is_on() {
             let free = bounded(self.free(agent));
@@ -77,7 +80,8 @@ impl<'a> Room<'a> {
         self.closed.insert(agent);
     }
 
-    /// Ends all tasks of a closed agent. Its reservations end too if it `is_lost`.
+    /// Removes all tasks of a closed agent from the quota usage, and its reservations too if
+    /// `is_lost` is set.
     pub fn vacate(&mut self, agent: usize, is_lost: bool) {
         self.usage.vacate(&self.agents.all[agent], is_lost);
     }
@@ -86,7 +90,7 @@ impl<'a> Room<'a> {
         self.usage.allowance(self.agents, role)
     }
 
-    /// The role has taken or returned the difference.
+    /// Sets an agent's free resources, and charges or credits the difference to `role`.
     fn set_free(&mut self, agent: usize, free: Resources, role: &Role) {
         if self.usage.is_on() {
             let before = bounded(self.free(agent));
@@ -141,7 +145,7 @@ impl<'a> Room<'a> {
         is_enough.then(|| host.offer(&work.framework_id, &work.role, &resources))
     }
 
-    /// A quick test that spares most offers in a full cluster.
+    /// A quick check that avoids building most offers in a full cluster.
     pub fn may_suit(&self, agent: usize, work: &Work, needs: &Needs) -> bool {
         self.agents.spend(1);
         let free = self.free(agent);
@@ -169,7 +173,10 @@ impl<'a> Room<'a> {
                 let changed: Vec<usize> = self.changed.keys().copied().collect();
                 let skipped = changed.clone();
                 let cpus = needs.cpus;
-                let roomy = (agents.by_room.iter().copied())
+                let roomy = agents
+                    .by_free_cpus
+                    .iter()
+                    .copied()
                     .take_while(move |agent| agents.all[*agent].free.scalar("cpus") >= cpus)
                     .filter(move |agent| skipped.binary_search(agent).is_err());
                 Box::new(changed.into_iter().chain(roomy))
@@ -240,7 +247,8 @@ impl<'a> Room<'a> {
         pool
     }
 
-    /// What the scheduler would take of some offers. Nothing is changed.
+    /// Returns the placements that the scheduler would choose on `offers`, without changing
+    /// anything.
     pub fn choose(
         &self,
         offers: Vec<Arc<Offer>>,
@@ -254,7 +262,7 @@ impl<'a> Room<'a> {
         let mut placed = pool.place(now, demand, census, &mut waiting);
         if placed.len() < demand.count && work.has_groups {
             let later = Now {
-                mono: now.mono + GROUP_PATIENCE,
+                mono: now.mono + GROUP_BY_TIMEOUT,
                 ..now
             };
             placed.iter().for_each(|one| census.add(&one.agent));
@@ -267,14 +275,20 @@ impl<'a> Room<'a> {
         placed
     }
 
-    /// Makes the free part of a reservation equal to `needs`. Returns whether the agent has room.
+    /// Resizes the free part of a reservation to `needs`. Returns whether the agent has the
+    /// capacity for that.
     pub fn resize(&mut self, work: &Work, reservation: &Reservation, needs: &Needs) -> bool {
         let Some((agent, mut pool)) = self.pool_with(work, reservation) else {
             return false;
         };
         let now = self.agents.now();
-        let place = (&*reservation.key, &reservation.agent.id);
-        let fit = pool.fit(now, place, needs, work.principal.as_deref());
+        let fit = pool.fit(
+            now,
+            &reservation.key,
+            &reservation.agent.id,
+            needs,
+            work.principal.as_deref(),
+        );
         let mut calls = Vec::new();
         pool.settle(now, false, &mut calls);
         match self.free(agent).apply(&conversions(&calls)) {
@@ -290,7 +304,8 @@ impl<'a> Room<'a> {
     pub fn relaunch(&mut self, work: &Work, reservation: &Reservation) -> bool {
         let key = &*reservation.key;
         let agent = &reservation.agent;
-        let has_volumes = (self.pool_with(work, reservation))
+        let has_volumes = self
+            .pool_with(work, reservation)
             .is_some_and(|(_, pool)| pool.has_volumes(key, &agent.id, &work.needs));
         if !has_volumes
             || self.agents.missing_volumes.contains(key)
@@ -312,13 +327,15 @@ impl<'a> Room<'a> {
     }
 
     pub fn is_offered(&self, agent: &Agent) -> bool {
-        (self.agents.index(&agent.id)).is_some_and(|index| self.is_open(index))
+        self.agents
+            .index(&agent.id)
+            .is_some_and(|index| self.is_open(index))
     }
 
-    /// Why one more task has no place, as the scheduler would say it.
+    /// Explains why one more task does not fit, in the scheduler's words.
     pub fn explain(&self, work: &Work) -> String {
         let allowance = self.allowance(&work.role);
-        let open = self.agents.by_room.iter().take(EXPLAINED_MAX);
+        let open = self.agents.by_free_cpus.iter().take(EXPLAINED_MAX);
         let offers = open.filter_map(|agent| self.offer(*agent, work, allowance.as_ref()));
         let mut pool = self.pool(offers.collect());
         let now = self.agents.now();
@@ -335,7 +352,7 @@ impl<'a> Room<'a> {
         let census = work.census.borrow();
         let explanation = pool.explain(now, &demand, &census, &Waiting::new(now), EXPLAINED_MAX);
         let mut why = explanation.sentence;
-        if self.agents.by_room.len() > EXPLAINED_MAX {
+        if self.agents.by_free_cpus.len() > EXPLAINED_MAX {
             why += &format!(" These are the {EXPLAINED_MAX} agents with the most free cpus.");
         }
         if self.usage.holds_back(allowance.as_ref(), &work.amounts()) {
@@ -350,7 +367,7 @@ impl<'a> Room<'a> {
     }
 }
 
-/// What the operations of a scheduler do to the free resources of an agent.
+/// Returns how a scheduler's operations change the free resources of an agent.
 fn conversions(calls: &[Call]) -> Vec<Conversion> {
     let mut all = Vec::new();
     for call in calls {

@@ -1,4 +1,4 @@
-//! Which versions have served, and which one a rollback deploys.
+//! Which versions have had a ready task, and which one a rollback deploys.
 
 use super::*;
 
@@ -7,7 +7,7 @@ fn history(bench: &Bench) -> (Vec<Version>, Option<Version>) {
         .services
         .app_history(bench.now, &path("/web"))
         .expect("exists");
-    (history.never_served, history.rollback_to)
+    (history.never_ready, history.rollback_to)
 }
 
 fn force(bench: &mut Bench, cmd: &str) -> Arc<Deployment> {
@@ -39,8 +39,8 @@ fn a_second_rollback_skips_the_broken_version_and_the_equal_one() {
 }
 
 #[test]
-fn a_first_version_has_served_unless_its_tasks_die_young() {
-    for (lives, has_served) in [(SECOND, false), (5 * SECOND, true)] {
+fn a_first_version_is_proven_unless_its_tasks_exit_early() {
+    for (lives, was_ready) in [(SECOND, false), (5 * SECOND, true)] {
         let mut bench = Bench::with(Config::default());
         let first = force(&mut bench, "one").version;
         let task = bench.start().remove(0);
@@ -51,16 +51,17 @@ fn a_first_version_has_served_unless_its_tasks_die_young() {
         bench.wait(5 * SECOND);
         assert_eq!(bench.start().len(), 1);
         upgrade(&mut bench, "two");
-        let expected = match has_served {
-            true => (vec![], Some(first)),
-            false => (vec![first], None),
+        let expected = if was_ready {
+            (vec![], Some(first))
+        } else {
+            (vec![first], None)
         };
         assert_eq!(history(&bench), expected);
     }
 }
 
 #[test]
-fn a_version_whose_health_check_never_passed_has_not_served() {
+fn a_version_whose_health_check_never_passed_is_unproven() {
     let mut bench = Bench::with(Config::default());
     let sick = bench.change(put(&App {
         health_checks: vec![HealthCheck::default()],
