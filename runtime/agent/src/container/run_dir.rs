@@ -274,8 +274,8 @@ impl RunDir {
         self.all().map(drop)
     }
 
-    /// The files of all containers of a previous agent, by the containers' ids. Removes what is left
-    /// of those that were being started, and of executors for groups that have no containers.
+    /// The files of all containers of a previous agent, by the containers' ids. Removes what is
+    /// left of those that were being started, and of executors for groups that have no containers.
     ///
     /// # Errors
     /// When the directory cannot be listed.

@@ -92,8 +92,8 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> io::Result<()> {
             lock => lock?,
         };
         if in_charge().is_some_and(|other| identity(other.pid) != me) {
-            // This watchdog's agent died before it had recovered its containers, so the previous watchdog
-            // stays in charge.
+            // This watchdog's agent died before it had recovered its containers, so the previous
+            // watchdog stays in charge.
             return Ok(());
         }
         fs::write(PID_FILE, &me)?;

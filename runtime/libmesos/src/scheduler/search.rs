@@ -94,8 +94,8 @@ impl Search {
                 Some(_) if is_hopeless => return Err(format!("cannot reach a master: {why}")),
                 Some(timeout) if start.elapsed() >= timeout => {
                     return Err(format!(
-                        "cannot reach a master: {why}. Check the address, or set {TIMEOUT_VARIABLE}=10mins \
-                         to wait longer"
+                        "cannot reach a master: {why}. Check the address, or set \
+                         {TIMEOUT_VARIABLE}=10mins to wait longer"
                     ));
                 }
                 _ => {}

@@ -153,7 +153,7 @@ async fn false_manifests_are_refused() {
         (|reply| reply.then(End::Silent), NO_ANSWER),
         (|_| redirect("/v2/a/manifests/1"), "in a loop"),
         (|_| redirect("http://example.com/"), "not encrypted"),
-        (|_| redirect(""), "no http address"),
+        (|_| redirect(""), "not an HTTP URL"),
         (
             |_| Reply::ok("").with("X", &"x".repeat(1 << 20)),
             "too large",

@@ -110,8 +110,8 @@ impl Networks {
     }
 
     /// Creates a network namespace for a container and attaches it to these networks, as `eth0`,
-    /// `eth1` and so on. Without any network it has only a loopback interface. Waits while a previous
-    /// container of the same name is being detached.
+    /// `eth1` and so on. Without any network it has only a loopback interface. Waits while a
+    /// previous container of the same name is being detached.
     ///
     /// # Errors
     /// When a network does not exist or one of its plugins fails. Nothing is left then.

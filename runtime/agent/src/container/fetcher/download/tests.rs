@@ -153,5 +153,5 @@ async fn only_the_own_server_receives_the_login() {
     assert_eq!(fetch(&url).await, Ok((Vec::new(), Vec::new())));
     let circle = Server::start(|_| Reply::status(302).with("Location", "/file"));
     let why = fetch(&format!("http://{}/file", circle.address)).await;
-    assert!(why.unwrap_err().contains("circle"));
+    assert!(why.unwrap_err().contains("in a loop"));
 }
