@@ -89,7 +89,7 @@ pub struct MasterPorts {
 
 impl MasterPorts {
     fn noticed(&mut self, now: Now, notice: &Notice) {
-        collect(notice);
+        log_notice(notice);
         if let Notice::Cluster(leading::Notice::Denied { who, action, why }) = notice {
             self.connections.denied(who, action, why);
         }
@@ -239,7 +239,7 @@ fn greeted(message: &scheduler::ToScheduler) -> Option<&FrameworkId> {
     }
 }
 
-fn collect(notice: &Notice) {
+fn log_notice(notice: &Notice) {
     match notice {
         Notice::Cluster(leading::Notice::Probe(_)) => tracing::debug!("{notice}"),
         Notice::Elected { .. }

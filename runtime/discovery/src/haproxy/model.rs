@@ -276,7 +276,7 @@ impl Builder<'_> {
             );
         }
         let labels = PortLabels::read(&app.labels, index)
-            .map_err(|why| self.warn(app, &format!("not served: {why}")));
+            .map_err(|why| self.warn(app, &format!("left out: {why}")));
         Some((index, labels.ok().filter(|labels| labels.is_enabled)?))
     }
 
@@ -336,7 +336,7 @@ impl Builder<'_> {
             }
             Entry::Occupied(user) => Err(format!("it is used for {}", user.get())),
         };
-        let warn = |why| self.warn(app, &format!("port {port} is not served: {why}"));
+        let warn = |why| self.warn(app, &format!("port {port} is left out: {why}"));
         result.map_err(warn).is_ok()
     }
 

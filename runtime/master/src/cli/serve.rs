@@ -341,7 +341,7 @@ fn ports(
         mirror: Mirror::default(),
         unexplained: Unexplained::default(),
         counters: Counters::default(),
-        told_log: WriteSequence::default(),
-        told_snapshot: WriteSequence::default(),
+        reported_log: WriteSequence::default(),
+        reported_snapshot: WriteSequence::default(),
     }
 }

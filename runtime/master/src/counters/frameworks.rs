@@ -279,7 +279,7 @@ mod tests {
     use super::*;
     use tepui_core::model::Filters;
 
-    fn sent(framework: &Framework) -> BTreeMap<String, f64> {
+    fn collected(framework: &Framework) -> BTreeMap<String, f64> {
         let mut all = BTreeMap::new();
         framework.collect("", &mut |name: &str, value| {
             all.insert(name.to_owned(), value);
@@ -310,7 +310,7 @@ mod tests {
         };
         frameworks.on_call(peer, Some(&id), &decline);
         frameworks.accepted(&id, 2, &[0, 0]);
-        let all = sent(frameworks.get(&id).unwrap());
+        let all = collected(frameworks.get(&id).unwrap());
         assert_eq!((all["calls"], all["calls/subscribe"]), (2.0, 1.0));
         assert_eq!((all["events"], all["events/heartbeat"]), (2.0, 1.0));
         assert_eq!(
@@ -327,7 +327,7 @@ mod tests {
         frameworks.task(&id, Some(TaskState::Staging), TaskState::Running);
         frameworks.task(&id, None, TaskState::Running);
         frameworks.task(&id, Some(TaskState::Running), TaskState::Failed);
-        let all = sent(frameworks.get(&id).unwrap());
+        let all = collected(frameworks.get(&id).unwrap());
         assert_eq!(all["tasks/active/task_running"], 1.0);
         assert_eq!(all["tasks/active/task_staging"], 0.0);
         assert_eq!(all["tasks/terminal/task_failed"], 1.0);

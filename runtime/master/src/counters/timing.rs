@@ -58,7 +58,7 @@ mod tests {
     use super::*;
     use std::collections::BTreeMap;
 
-    fn sent(durations: impl Iterator<Item = f64>) -> BTreeMap<String, f64> {
+    fn collected(durations: impl Iterator<Item = f64>) -> BTreeMap<String, f64> {
         let mut timings = Timings::default();
         durations.for_each(|duration| timings.note(duration));
         let mut all = BTreeMap::new();
@@ -70,16 +70,16 @@ mod tests {
 
     #[test]
     fn all_figures_are_there_from_the_beginning() {
-        let none = sent(std::iter::empty());
+        let none = collected(std::iter::empty());
         assert_eq!(none.len(), 10);
         assert!(none.values().all(|figure| *figure == 0.0), "{none:?}");
-        let one = sent([7.0].into_iter());
+        let one = collected([7.0].into_iter());
         assert_eq!((one["ms/count"], one["ms/p99"]), (1.0, 7.0));
     }
 
     #[test]
     fn figures_lie_between_the_least_and_the_most() {
-        let all = sent((0..=2_000).map(f64::from));
+        let all = collected((0..=2_000).map(f64::from));
         assert_eq!(all["ms"], 2_000.0);
         assert_eq!((all["ms/count"], all["ms/min"]), (1_000.0, 1_001.0));
         assert_eq!((all["ms/max"], all["ms/p50"]), (2_000.0, 1_500.5));

@@ -381,12 +381,12 @@ mod tests {
     async fn a_message_of_a_newer_build_is_ignored() {
         #[derive(Serialize)]
         enum Newer {
-            Known(u8),
+            Existing(u8),
             Added(u8),
         }
         #[derive(Debug, PartialEq, Deserialize)]
         enum Today {
-            Known(u8),
+            Existing(u8),
         }
         let frame = |message: &Newer, version: u16| {
             let mut bytes = Vec::new();
@@ -399,12 +399,15 @@ mod tests {
         let newer = wire::VERSION + 1;
         let bytes = [
             frame(&Newer::Added(1), newer),
-            frame(&Newer::Known(2), newer),
+            frame(&Newer::Existing(2), newer),
             frame(&Newer::Added(3), wire::VERSION),
         ]
         .concat();
         let mut reader = FrameReader::new(&bytes[..], FrameRoom::default());
-        assert_eq!(reader.next::<Today>().await.unwrap(), Some(Today::Known(2)));
+        assert_eq!(
+            reader.next::<Today>().await.unwrap(),
+            Some(Today::Existing(2))
+        );
         // No build of this version can have sent that.
         let refused = reader.next::<Today>().await;
         assert!(matches!(refused, Err(FrameError::Decode(_))), "{refused:?}");

@@ -249,12 +249,7 @@ fn an_unusable_custom_ca_is_rejected_with_the_fix() {
     for (more, key, time, why) in [
         ("", "locked.key", 0, "has a password"),
         ("", "ed.key", 0, "use EC with P-256"),
-        (
-            "",
-            "other.key",
-            0,
-            "not that of the authority's certificate",
-        ),
+        ("", "other.key", 0, "does not match the CA certificate"),
         ("", "own.crt", 0, "no valid key"),
         ("", "ec.key", 31 * DAY, "set the clock"),
         (" -addext basicConstraints=CA:FALSE", "ec.key", 0, "CA:TRUE"),

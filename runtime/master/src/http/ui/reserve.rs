@@ -102,7 +102,7 @@ async fn check(master: &MasterHttp, last: &mut Checked) -> Option<()> {
     };
     // Do not cache an uncertain result. It can change while the fingerprint stays the same, for
     // example when a deployment finishes.
-    last.read_at = (!reserve.has_doubts()).then_some(began);
+    last.read_at = (!reserve.is_incomplete()).then_some(began);
     last.fingerprint = fingerprint;
     let own = mirror.clone();
     let storing = spawn_blocking(move || own.write(|cluster| cluster.reserve = reserve));

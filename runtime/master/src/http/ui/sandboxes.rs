@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use tepui_node::access::Caller;
 use tepui_node::http::client;
 use tepui_page::model::{AgentState, Sandbox, Visible};
-use tepui_page::{Sought, encoded};
+use tepui_page::{SandboxSearch, encoded};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -38,33 +38,33 @@ const COOLDOWN_PER_AGENT: Duration = Duration::from_millis(1);
 const RESTING_MAX: usize = 256;
 
 /// The searches that found nothing, and when they may be repeated.
-static COOLDOWNS: Mutex<Vec<(Sought, Instant)>> = Mutex::new(Vec::new());
+static COOLDOWNS: Mutex<Vec<(SandboxSearch, Instant)>> = Mutex::new(Vec::new());
 
-fn is_resting(sought: &Sought) -> bool {
-    let mut resting = COOLDOWNS.lock();
+fn is_cooling_down(wanted: &SandboxSearch) -> bool {
+    let mut cooldowns = COOLDOWNS.lock();
     let now = Instant::now();
-    resting.retain(|(_, until)| now < *until);
-    resting.iter().any(|(other, _)| other == sought)
+    cooldowns.retain(|(_, until)| now < *until);
+    cooldowns.iter().any(|(other, _)| other == wanted)
 }
 
-fn rest(sought: &Sought, agents: usize) {
-    let mut resting = COOLDOWNS.lock();
-    if resting.len() < RESTING_MAX {
+fn start_cooldown(wanted: &SandboxSearch, agents: usize) {
+    let mut cooldowns = COOLDOWNS.lock();
+    if cooldowns.len() < RESTING_MAX {
         let time = COOLDOWN_PER_AGENT * u32::try_from(agents).unwrap_or(u32::MAX);
-        resting.push((sought.clone(), Instant::now() + time));
+        cooldowns.push((wanted.clone(), Instant::now() + time));
     }
 }
 
 /// Adds what the agents find to the mirror. Returns how many tasks are new to `caller`.
-pub async fn recall(mirror: &Mirror, caller: &Caller, sought: &Sought) -> usize {
-    if is_resting(sought) {
+pub async fn recall(mirror: &Mirror, caller: &Caller, wanted: &SandboxSearch) -> usize {
+    if is_cooling_down(wanted) {
         return 0;
     }
     let mut found = Vec::new();
     // After a timeout, use the results that have arrived.
-    let _ = timeout(TIMEOUT, search(mirror, sought, &mut found)).await;
+    let _ = timeout(TIMEOUT, search(mirror, wanted, &mut found)).await;
     if found.is_empty() {
-        rest(sought, mirror.read(|all| all.agents().len()).unwrap_or(0));
+        start_cooldown(wanted, mirror.read(|all| all.agents().len()).unwrap_or(0));
         return 0;
     }
     let mirror = mirror.clone();
@@ -83,7 +83,7 @@ pub async fn recall(mirror: &Mirror, caller: &Caller, sought: &Sought) -> usize 
     adding.await.ok().flatten().unwrap_or(0)
 }
 
-async fn search(mirror: &Mirror, sought: &Sought, found: &mut Vec<Sandbox>) {
+async fn search(mirror: &Mirror, wanted: &SandboxSearch, found: &mut Vec<Sandbox>) {
     let _turn = SEARCHES.acquire().await;
     let agents = mirror.read(|cluster| {
         // Include agents that have not reregistered since the election: they often respond already.
@@ -94,8 +94,8 @@ async fn search(mirror: &Mirror, sought: &Sought, found: &mut Vec<Sandbox>) {
         Vec::from_iter(agents.map(|one| (Arc::clone(&one.id), Arc::clone(&one.address))))
     });
     let mut agents = agents.unwrap_or_default().into_iter();
-    let mut path = format!("/sandboxes?name={}", encoded(&sought.name));
-    if let Some(id) = &sought.framework_id {
+    let mut path = format!("/sandboxes?name={}", encoded(&wanted.name));
+    if let Some(id) = &wanted.framework_id {
         path += &format!("&framework_id={}", encoded(id));
     }
     let mut requests = JoinSet::new();
@@ -107,10 +107,10 @@ async fn search(mirror: &Mirror, sought: &Sought, found: &mut Vec<Sandbox>) {
             return;
         };
         found.extend(answer.ok().flatten().into_iter().flatten());
-        found.sort_by_key(|one| (*one.task_id != *sought.name, Reverse(one.ended_millis)));
+        found.sort_by_key(|one| (*one.task_id != *wanted.name, Reverse(one.ended_millis)));
         found.truncate(FOUND_MAX);
         // Only one task can match, so do not wait for the remaining agents.
-        if sought.framework_id.is_some() && !found.is_empty() {
+        if wanted.framework_id.is_some() && !found.is_empty() {
             return;
         }
     }

@@ -65,7 +65,7 @@ pub struct Settings {
 #[derive(Debug)]
 pub enum AgentFact {
     /// The agent is registered. `is_down` tells whether its machine is down for maintenance.
-    Known {
+    Active {
         part: Box<AgentPart>,
         mark: Option<AgentMark>,
         is_down: bool,
@@ -83,7 +83,7 @@ impl AgentFact {
     /// Applies this change to the mirror.
     pub fn put(self, cluster: &mut Cluster, strings: &mut Interner) {
         let (id, state, since) = match self {
-            AgentFact::Known {
+            AgentFact::Active {
                 part,
                 mark,
                 is_down,
@@ -116,7 +116,7 @@ impl AgentFact {
 #[derive(Debug)]
 pub enum FrameworkFact {
     /// An active framework. The string is its name if it is a replicated scheduler.
-    Known(Box<FrameworkPart>, Option<Box<OfferMemory>>, Option<String>),
+    Active(Box<FrameworkPart>, Option<Box<OfferMemory>>, Option<String>),
     /// A completed framework.
     Ended(Arc<FrameworkInfo>),
 }
@@ -219,7 +219,7 @@ fn framework(node: &MasterNode, leading: &Leading, id: &FrameworkId) -> Option<F
     match leading.known_framework(id) {
         Some(part) => {
             let offers = leading.offer_memory(id).cloned().map(Box::new);
-            Some(FrameworkFact::Known(
+            Some(FrameworkFact::Active(
                 Box::new(part),
                 offers,
                 schedulers(node).remove(id),
@@ -233,7 +233,7 @@ fn agent(node: &MasterNode, leading: &Leading, id: AgentId) -> AgentFact {
     let registry = node.registry();
     if let Some(part) = leading.known_agent(&id) {
         let operator = registry.operator();
-        return AgentFact::Known {
+        return AgentFact::Active {
             mark: operator.marks.get(&id).copied(),
             is_down: is_down(operator, &part),
             part: Box::new(part),

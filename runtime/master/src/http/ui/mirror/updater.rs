@@ -382,7 +382,7 @@ impl Updater {
 
     fn put_framework(&mut self, framework: FrameworkFact, cluster: &mut Cluster) {
         match framework {
-            FrameworkFact::Known(part, offers, stored) => {
+            FrameworkFact::Active(part, offers, stored) => {
                 let framework = copy::framework(&part, stored.as_deref(), &mut self.strings);
                 let offers = offers.map(|offers| copy::offers(&offers, cluster, &mut self.strings));
                 let framework = model::Framework {
