@@ -31,8 +31,12 @@ fn run(plan: &Plan, seed: u64) -> Outcome {
 
 /// The examples in the guide must work when users copy them.
 #[test]
-fn the_scenario_of_the_guide_passes() {
-    let guide = include_str!("../../README.md");
+fn the_scenarios_of_the_guides_pass() {
+    check_first_example(include_str!("../../README.md"));
+    check_first_example(include_str!("../../docs/scenarios.md"));
+}
+
+fn check_first_example(guide: &str) {
     let (_, example) = guide
         .split_once("```yaml\n")
         .expect("the guide has an example");

@@ -8,7 +8,7 @@ const HEAD: &str = "# Scenario keys
 
 <!-- Written by the test in sim/scenario/src/reference. -->
 
-[Your first simulation](../README.md) explains scenarios. For completion and validation in an
+[Write scenarios](scenarios.md) explains how to use them. For completion and validation in an
 editor, run `tepui sim schema > scenario.schema.json`, and start each scenario with this line:
 
 ```yaml
