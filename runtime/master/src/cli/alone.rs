@@ -12,7 +12,7 @@ impl Flags {
         let Some(masters) = saved.read() else {
             return Ok(());
         };
-        let known: Result<Vec<Member>, String> = masters.split(',').map(member).collect();
+        let known: Result<Vec<Member>, _> = masters.split(',').map(member).collect();
         // If the saved list cannot be read, the master starts without this check.
         let Ok(known) = known else {
             return Ok(());

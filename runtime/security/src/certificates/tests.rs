@@ -174,7 +174,12 @@ fn has_openssl() -> bool {
     has
 }
 
-fn load(directory: &Path, certificates: &[&str], key: &str, now: u64) -> Result<Authority, String> {
+fn load(
+    directory: &Path,
+    certificates: &[&str],
+    key: &str,
+    now: u64,
+) -> Result<Authority, CertificateError> {
     let read = |name: &str| std::fs::read_to_string(directory.join(name)).unwrap();
     let certificates: String = certificates.iter().map(|name| read(name)).collect();
     Authority::from_pem(&certificates, &read(key), now)

@@ -8,7 +8,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use tepui_export::{FullState, Source};
+use tepui_export::{Everything, Source};
 use tepui_page::model::Cluster;
 use tepui_page::reserve::{self, Reserve};
 use tokio::sync::Mutex;
@@ -93,7 +93,7 @@ async fn check(master: &MasterHttp, last: &mut Checked) -> Option<()> {
             let source = master.node.inspect(Source::of).await??;
             let now = master.clock.now().wall;
             // The result is shared by all callers, and is filtered for each.
-            let trying = spawn_blocking(move || match source.export(now, &FullState) {
+            let trying = spawn_blocking(move || match source.export(now, &Everything) {
                 Ok(export) => Reserve::of(&export),
                 Err(_) => Reserve::unchecked(),
             });

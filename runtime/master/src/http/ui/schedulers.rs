@@ -119,7 +119,8 @@ pub(crate) async fn send(
     caller.pass_on(request.headers_mut());
     let (head, body) = client::Expect::Scheduler
         .send(address, request)
-        .await?
+        .await
+        .map_err(|error| error.to_string())?
         .into_parts();
     let body = Limited::new(body, BYTES_MAX).collect().await;
     let body = body.map_err(|error| format!("cannot read the answer of {address}: {error}"))?;
