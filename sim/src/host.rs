@@ -77,7 +77,7 @@ pub struct TaskProcess {
     pub stubborn: bool,
     /// Whether the process has started.
     pub has_started: bool,
-    /// Whether its executor has received a request to kill the task.
+    /// Whether the task's executor has received a request to kill it.
     pub is_kill_requested: bool,
     /// Whether a signal was sent to the process.
     pub is_signalled: bool,

@@ -64,7 +64,7 @@ pub enum Start {
     Executor {
         /// The node's configuration.
         config: executor::Config,
-        /// Its framework, executor and container.
+        /// The executor's framework id, executor id and container id.
         identity: executor::Identity,
         /// Whether the executor runs a single task or several.
         mode: executor::Mode,

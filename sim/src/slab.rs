@@ -48,13 +48,13 @@ impl<T> Slab<T> {
             .expect("the key was not taken yet")
     }
 
-    /// How many items it holds.
+    /// The number of items in the slab.
     #[must_use]
     pub fn len(&self) -> usize {
         self.items.len() - self.free.len()
     }
 
-    /// Whether it holds no item.
+    /// Whether the slab is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0

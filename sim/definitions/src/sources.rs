@@ -125,12 +125,11 @@ pub(crate) fn check_step(
             return Err(source.error(&format!("add `{key}: {{}}` to the workload")));
         }
         let error = |why: DefinitionError| source.error(&why.to_string());
-        match is_job {
-            true => names.push(crate::job(&source.json).map_err(error)?.name.to_string()),
-            false => {
-                let apps = crate::apps(&source.json).map_err(error)?;
-                names.extend(apps.iter().map(|app| app.id.to_string()));
-            }
+        if is_job {
+            names.push(crate::job(&source.json).map_err(error)?.name.to_string());
+        } else {
+            let apps = crate::apps(&source.json).map_err(error)?;
+            names.extend(apps.iter().map(|app| app.id.to_string()));
         }
     }
     check_behave(behave, &names)

@@ -84,7 +84,7 @@ impl Story {
         let last = |test: &dyn Fn(&Event) -> bool| self.events[..end].iter().rposition(test);
         let is_notable = |event: &Event| event.weight == Weight::Notable && event.node.is_some();
         let on_node = |event: &Event| event.node.is_some_and(|node| about.nodes.contains(&node));
-        // The report of a missed deadline is not its cause.
+        // Skip the users' report of a missed deadline, because that report is not the cause.
         let is_report = |event: &Event| {
             let report = event.text.strip_prefix("users: ");
             report.is_some_and(|report| failure.found.starts_with(report))

@@ -141,7 +141,7 @@ pub enum Weight {
 /// A period in which some nodes are in one state. The chart draws it as a coloured band.
 #[derive(Clone, Debug)]
 pub struct Band {
-    /// The state.
+    /// The state that the nodes were in.
     pub state: State,
     /// The nodes in this state, in ascending order.
     pub nodes: Vec<usize>,

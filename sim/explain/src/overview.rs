@@ -242,7 +242,7 @@ fn headline(all: &[Timed], is_complete: bool) -> String {
 }
 
 impl Overview {
-    /// `all` must be in order: see [`put_in_order`].
+    /// Builds the overview. `all` must be sorted; see [`put_in_order`].
     #[must_use]
     pub fn new(all: &[Timed], missing: Vec<String>, utc: &dyn Fn(u64) -> String) -> Overview {
         let mut groups = groups(all);

@@ -64,7 +64,7 @@ pub(crate) fn check(scenario: &Scenario) -> Result<(), String> {
             Workload::Service(service) => (service.frameworks, service.instances.into()),
             Workload::Execute(execute) => (execute.frameworks, execute.instances.into()),
             Workload::Batch(batch) if batch.every.0.is_zero() => (batch.frameworks, batch.jobs),
-            // These jobs arrive one after another, and only until the run ends.
+            // Batch jobs do not count, because they arrive one by one and only until the run ends.
             Workload::Batch(batch) => (batch.frameworks, 0),
             Workload::Reserver(reserver) => (reserver.frameworks, 0),
             Workload::Outside(_) => (1, 0),

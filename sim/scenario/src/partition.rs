@@ -8,7 +8,7 @@ use serde::Deserialize;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(try_from = "PartitionEntry")]
 pub struct Partition {
-    /// Which nodes it separates.
+    /// Which nodes the partition separates.
     pub shape: Shape,
     /// With `isolate` and `scatter`: the nodes on the other side; all other nodes if absent.
     pub against: Option<Target>,

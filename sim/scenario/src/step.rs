@@ -43,7 +43,7 @@ pub enum Trigger {
 pub struct Condition {
     /// One of [`OCCURRENCES`](crate::OCCURRENCES).
     pub occurrence: String,
-    /// How often it must have happened.
+    /// How often the occurrence must have happened.
     pub count: u64,
     /// Whether `count` is the number of tasks that run at the same time, not the number of tasks
     /// that have ever started.
@@ -52,7 +52,7 @@ pub struct Condition {
     pub of: Option<Target>,
 }
 
-/// A repetition.
+/// How a step is repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Repeat {
     /// The time between two executions of the step.

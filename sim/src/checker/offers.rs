@@ -49,7 +49,12 @@ impl OfferState {
 
     /// Checks an offer: the framework must not have suppressed the role, nor have declined these
     /// resources.
-    fn judge(&mut self, now: Time, has_quotas: bool, offer: &Arc<Offer>) -> Result<(), Broken> {
+    fn check_offer(
+        &mut self,
+        now: Time,
+        has_quotas: bool,
+        offer: &Arc<Offer>,
+    ) -> Result<(), Broken> {
         self.open.insert(offer.id.clone(), Arc::clone(offer));
         let framework = &offer.framework_id;
         let role = &offer.role;
@@ -111,7 +116,7 @@ impl OfferChecker {
         })?;
         let has_quotas = !registry.operator().quotas.is_empty();
         let books = self.0.entry(master).or_default();
-        books.judge(now, has_quotas, offer)
+        books.check_offer(now, has_quotas, offer)
     }
 
     /// Called when a leader rescinds an offer.
@@ -264,7 +269,7 @@ mod tests {
     /// Offers a registered agent, and returns the invariant that the offer violates.
     fn broken(checker: &mut OfferChecker, now: u64, resources: &str) -> Option<&'static str> {
         let books = checker.0.entry(0).or_default();
-        let result = books.judge(Time::from_nanos(now), false, &offer(resources));
+        let result = books.check_offer(Time::from_nanos(now), false, &offer(resources));
         result.err().map(|broken| broken.invariant)
     }
 

@@ -128,9 +128,10 @@ impl TaskChecker {
     }
 
     /// Called when a scheduler has restarted. It may then receive any state again for two kinds of
-    /// tasks. The first are tasks that had not ended when it lost its disk, because it no longer
-    /// stores their states. The second are tasks whose end it had not acknowledged: if their agent
-    /// is gone for good, the end is not reported again.
+    /// tasks:
+    /// - tasks that were active when it lost its disk, because it no longer has their states;
+    /// - tasks whose terminal state it had not acknowledged, because that state is not reported
+    ///   again if their agent is permanently gone.
     pub fn on_restarted(&mut self, framework: &FrameworkId) {
         let own = self
             .tasks
@@ -145,7 +146,9 @@ impl TaskChecker {
                 task.forgotten
             };
             if is_lost {
-                self.running_told -= usize::from(task.told == Some(TaskState::Running));
+                if task.told == Some(TaskState::Running) {
+                    self.running_told -= 1;
+                }
                 task.told = None;
             }
         }
@@ -314,7 +317,9 @@ impl TaskChecker {
         let key = (framework.clone(), instance.to_owned());
         let launches = self.launches.entry(key).or_default();
         *launches += 1;
-        self.restarts += u64::from(*launches > 1);
+        if *launches > 1 {
+            self.restarts += 1;
+        }
     }
 
     /// Called when a process of a task has ended.
@@ -361,9 +366,15 @@ impl TaskChecker {
         }
         let before = task.told.replace(state);
         task.finished |= state == TaskState::Finished;
-        self.changes += u64::from(before != Some(state));
-        self.running_told += usize::from(state == TaskState::Running);
-        self.running_told -= usize::from(before == Some(TaskState::Running));
+        if before != Some(state) {
+            self.changes += 1;
+        }
+        if state == TaskState::Running {
+            self.running_told += 1;
+        }
+        if before == Some(TaskState::Running) {
+            self.running_told -= 1;
+        }
         if let Some(before) = before {
             let stays = !is_final(before) || before == state;
             Broken::unless(stays, "tasks.terminal-is-final", || {

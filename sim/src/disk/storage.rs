@@ -161,7 +161,9 @@ impl<W: Record> Storage<W> {
                 self.damage = None;
             }
         }
-        self.reached += u64::from(lane == 0);
+        if lane == 0 {
+            self.reached += 1;
+        }
         self.durable[lane].push(write);
     }
 

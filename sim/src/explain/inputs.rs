@@ -23,7 +23,8 @@ impl World {
         Some(self.net.connections.find(key)?.end(side).node)
     }
 
-    /// Call this before a node handles an input, if the run is traced.
+    /// Reports an input to the tracer, if there is one. Call this before the node handles the
+    /// input.
     #[cold]
     pub(crate) fn trace_input(&mut self, node: NodeIndex, delivery: &Delivery) {
         let (input, weight, text) = messages::describe(delivery);

@@ -39,7 +39,7 @@ impl ConnectionKey {
 pub enum Side {
     /// The side that opened the connection.
     Opener,
-    /// The side that accepted it.
+    /// The side that accepted the connection.
     Acceptor,
 }
 

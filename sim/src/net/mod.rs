@@ -55,9 +55,9 @@ impl Default for NetworkConfig {
 /// When a datagram and its duplicate arrive. `None` if it is lost, or if there is no duplicate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DatagramArrival {
-    /// The datagram.
+    /// When the original datagram arrives.
     pub first: Option<SimTime>,
-    /// Its duplicate.
+    /// When the duplicate arrives.
     pub second: Option<SimTime>,
 }
 

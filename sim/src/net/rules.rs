@@ -106,7 +106,7 @@ impl Rules {
     }
 
     /// Returns the first rule that matches a message, and its action. Counts the message.
-    pub fn judge<T: Serialize + ?Sized>(
+    pub fn first_match<T: Serialize + ?Sized>(
         &mut self,
         from: NodeIndex,
         to: NodeIndex,
@@ -204,15 +204,15 @@ mod tests {
             action: RuleAction::Drop,
             name: None,
         });
-        let mut judge = |from, event: Event| {
+        let mut first_match = |from, event: Event| {
             rules
-                .judge(NodeIndex(from), NodeIndex(9), &event)
+                .first_match(NodeIndex(from), NodeIndex(9), &event)
                 .map(|(_, action)| action)
         };
-        assert_eq!(judge(0, Event::Heartbeat), None);
-        assert_eq!(judge(1, Event::Heartbeat), None);
-        assert_eq!(judge(0, Event::Offers(Vec::new())), None);
-        assert_eq!(judge(0, Event::Heartbeat), Some(RuleAction::Drop));
-        assert_eq!(judge(0, Event::Heartbeat), None);
+        assert_eq!(first_match(0, Event::Heartbeat), None);
+        assert_eq!(first_match(1, Event::Heartbeat), None);
+        assert_eq!(first_match(0, Event::Offers(Vec::new())), None);
+        assert_eq!(first_match(0, Event::Heartbeat), Some(RuleAction::Drop));
+        assert_eq!(first_match(0, Event::Heartbeat), None);
     }
 }

@@ -13,7 +13,7 @@ impl Observer {
     pub fn on_agent_write(&mut self, at: SimTime, node: NodeIndex, write: &agent::Write) {
         if let agent::Write::UpdateAcknowledged { update_id, .. } = write {
             let result = self.tasks.on_acknowledged(*update_id);
-            self.judge(at, node, result);
+            self.record_check(at, node, result);
         }
     }
 
@@ -69,7 +69,7 @@ impl Observer {
     /// Called when an agent registers with a master, and reports all its resources.
     pub fn on_agent_report(&mut self, at: SimTime, node: NodeIndex, total: &Resources) {
         let result = self.volumes.on_report(node.slot(), total);
-        self.judge(at, node, result);
+        self.record_check(at, node, result);
     }
 
     /// Called when a leader has accepted an agent whose disk is a copy of another agent's.
@@ -83,6 +83,6 @@ impl Observer {
     /// Called when an agent deletes the data in volumes.
     pub fn on_volumes_wiped(&mut self, at: SimTime, node: NodeIndex, volumes: &Resources) {
         let result = self.volumes.on_wiped(node.slot(), volumes);
-        self.judge(at, node, result);
+        self.record_check(at, node, result);
     }
 }

@@ -31,22 +31,22 @@ impl Observer {
         let result = self
             .registry
             .on_replica(node.slot(), applied, master.registry());
-        self.judge(at, node, result);
+        self.record_check(at, node, result);
         if let Some(leading) = master.leading() {
             let result = self.quota.on_handled(leading, master.registry());
-            self.judge(at, node, result);
+            self.record_check(at, node, result);
         }
         self.check_leader_state(at, node, master);
         let leads = self.leading.is_some_and(|(leader, _)| leader == node);
         if leads && master.leading().is_some() {
             let result = self.ends.on_registry(master.registry());
-            self.judge(at, node, result);
+            self.record_check(at, node, result);
             let result = self.access.on_registry(master.registry().access());
-            self.judge(at, node, result);
+            self.record_check(at, node, result);
         }
         if leads && !self.operators.is_idle() && master.leading().is_some() {
             let result = self.operators.on_registry(master.registry());
-            self.judge(at, node, result);
+            self.record_check(at, node, result);
         }
     }
 
@@ -78,7 +78,7 @@ impl Observer {
         let done = answer.is_ok();
         if let Ok(answer) = answer {
             let result = self.operators.on_done(id, *answer);
-            self.judge(at, node, result);
+            self.record_check(at, node, result);
         }
         self.operators.on_answer(id, done);
         self.access.on_answer(id, done);
@@ -318,7 +318,7 @@ impl Observer {
         message: &ToAgent,
     ) {
         let result = self.ends.on_order(registry, message);
-        self.judge(at, node, result);
+        self.record_check(at, node, result);
         match message {
             ToAgent::Acknowledge {
                 framework_id,
@@ -332,15 +332,15 @@ impl Observer {
                 let result = self
                     .outcomes
                     .on_leader(at, node, registry, *uuid, *update_id);
-                self.judge(at, node, result);
+                self.record_check(at, node, result);
             }
             ToAgent::Run { tasks, .. } => {
                 for task in tasks {
                     let result = self.terms.on_run(registry, &task.task_id);
-                    self.judge(at, node, result);
+                    self.record_check(at, node, result);
                     if !self.operators.is_idle() {
                         let result = self.operators.on_launch(&task.agent_id);
-                        self.judge(at, node, result);
+                        self.record_check(at, node, result);
                     }
                 }
             }
@@ -357,7 +357,7 @@ impl Observer {
         message: &ToScheduler,
     ) {
         let result = self.ends.on_event(registry, message);
-        self.judge(at, node, result);
+        self.record_check(at, node, result);
         // A leader whose clock runs much too slowly continues for a while after its successor was
         // elected. Its offers may violate invariants, but no task can be launched with them, so
         // they are not checked.
@@ -369,7 +369,7 @@ impl Observer {
             for offer in offers {
                 self.quota.on_offer(offer);
                 let result = self.operators.on_offer(offer);
-                self.judge(at, node, result);
+                self.record_check(at, node, result);
             }
         }
     }

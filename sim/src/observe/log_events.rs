@@ -9,7 +9,12 @@ use tepui_core::log::{self, Action, Ballot, ChangeState, Demotion, Notice, Posit
 use tepui_core::master::Notice as MasterNotice;
 
 impl Observer {
-    pub(crate) fn judge(&mut self, at: SimTime, node: NodeIndex, result: Result<(), Broken>) {
+    pub(crate) fn record_check(
+        &mut self,
+        at: SimTime,
+        node: NodeIndex,
+        result: Result<(), Broken>,
+    ) {
         if let Err(broken) = result
             && !self.lacks_history
         {
@@ -74,19 +79,19 @@ impl Observer {
         message: &log::Message,
     ) {
         let result = self.log.on_message(node.slot(), learned, message);
-        self.judge(at, node, result);
+        self.record_check(at, node, result);
     }
 
     /// Called when a replica sends a write to its disk.
     pub fn on_log_write(&mut self, at: SimTime, node: NodeIndex, write: &log::Write) {
         let result = self.log.on_write(node.slot(), write);
-        self.judge(at, node, result);
+        self.record_check(at, node, result);
     }
 
     /// Called when a replica's write is durable.
     pub fn on_log_durable(&mut self, at: SimTime, node: NodeIndex, write: &log::Write) {
         let result = self.log.on_durable(node.slot(), write);
-        self.judge(at, node, result);
+        self.record_check(at, node, result);
     }
 
     /// Called for each write of a replica that a sync has made durable. After a checkpoint, the
@@ -107,7 +112,7 @@ impl Observer {
             self.members = membership.masters().iter().map(|m| m.id).collect();
         }
         let result = self.log.on_replica(node.slot(), replica);
-        self.judge(at, node, result);
+        self.record_check(at, node, result);
     }
 
     /// Called when a master reports the progress of a change of the masters.
@@ -156,22 +161,22 @@ impl Observer {
         digest: u64,
     ) {
         let result = self.log.on_entry(position, action);
-        self.judge(at, node, result);
+        self.record_check(at, node, result);
         let result = self.log.on_applied(position, digest);
-        self.judge(at, node, result);
+        self.record_check(at, node, result);
     }
 
     /// Called when a replica has installed the snapshot of another one.
     pub fn on_installed(&mut self, at: SimTime, node: NodeIndex, through: Position, digest: u64) {
         self.probe("log.snapshot-installed");
         let result = self.log.on_applied(through, digest);
-        self.judge(at, node, result);
+        self.record_check(at, node, result);
     }
 
     /// Called when a master has won an election.
     pub fn on_elected(&mut self, at: SimTime, node: NodeIndex, ballot: Ballot, through: Position) {
         let result = self.log.on_elected(node.slot(), ballot, through);
-        self.judge(at, node, result);
+        self.record_check(at, node, result);
         self.tallies.elections += 1;
         let text = || format!("elected with ballot {ballot}");
         self.witness("elections", at, node, text);
@@ -238,7 +243,7 @@ impl Observer {
             log::Effect::Appended { token, position } => {
                 self.tallies.appends += 1;
                 let result = self.log.on_appended(node.slot(), *token, *position);
-                self.judge(at, node, result);
+                self.record_check(at, node, result);
                 self.occur(Occurrence::Appended {
                     node,
                     token: *token,

@@ -48,7 +48,7 @@ pub enum Occurrence {
     Cluster {
         /// The name of the event.
         name: &'static str,
-        /// The node to which it happened.
+        /// The node at which the event happened.
         node: NodeIndex,
     },
     /// A scheduler received the state of a task.
@@ -70,7 +70,7 @@ pub enum Occurrence {
     },
     /// A client's append was acknowledged.
     Appended {
-        /// The master that acknowledged it.
+        /// The master that acknowledged the append.
         node: NodeIndex,
         /// The value that was appended, by the token that the client chose for it.
         token: u64,

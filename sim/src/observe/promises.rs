@@ -96,7 +96,7 @@ impl Observer {
             }
             _ => Ok(()),
         };
-        self.judge(at, node, result);
+        self.record_check(at, node, result);
     }
 
     /// Called after a master has handled an input, and the observer has seen all its effects.
@@ -105,10 +105,10 @@ impl Observer {
             return;
         };
         let result = self.offers.on_handled(node.slot(), leading);
-        self.judge(at, node, result);
+        self.record_check(at, node, result);
         for agent in std::mem::take(&mut self.promises.drained) {
             let result = self.promises.is_empty(master.registry(), &agent);
-            self.judge(at, node, result);
+            self.record_check(at, node, result);
         }
     }
 
@@ -147,7 +147,7 @@ impl Observer {
         self.tallies.task_starts += 1;
         self.witness_start(at, node, framework, task);
         let result = self.tasks.on_start(host, framework, task);
-        self.judge(at, node, result);
+        self.record_check(at, node, result);
         self.run_custom_checks(at, framework, task);
         self.count_process(node, true);
         self.occur(Occurrence::Cluster {

@@ -76,9 +76,9 @@ impl Observer {
         let task = &status.task_id;
         let state = status.state;
         let result = self.tasks.on_told(framework, task, state);
-        self.judge(at, node, result);
+        self.record_check(at, node, result);
         let result = self.exits.on_told(framework, task, state);
-        self.judge(at, node, result);
+        self.record_check(at, node, result);
         self.witness_state(at, framework, task, state);
         self.count_state(at, node, task, state);
         self.occur(Occurrence::Task { node, state });
@@ -144,7 +144,7 @@ impl Observer {
     pub fn on_scheduler_call(&mut self, at: SimTime, node: NodeIndex, message: &ToMaster) {
         self.tallies.calls += 1;
         let result = self.receipts.on_call(node, &message.call);
-        self.judge(at, node, result);
+        self.record_check(at, node, result);
         self.ends.on_call(node, message);
         self.tasks.on_call(message);
         if let Call::Accept { operations, .. } = &message.call {
@@ -164,7 +164,7 @@ impl Observer {
         if let Some(framework) = self.frameworks.get(&node).cloned() {
             for task in tasks {
                 let result = self.tasks.on_launch(&framework, &task.task_id);
-                self.judge(at, node, result);
+                self.record_check(at, node, result);
             }
         }
         let few = self.tasks.running_told() < FEW_TASKS;

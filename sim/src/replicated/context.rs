@@ -22,14 +22,14 @@ pub struct Process {
     pub task: Arc<TaskInfo>,
     /// The task's framework.
     pub framework_id: FrameworkId,
-    /// The host name of its agent, such as `agent-3`.
+    /// The host name of the task's agent, such as `agent-3`.
     pub hostname: String,
-    /// The value of [`Context::now`] when it started.
+    /// The value of [`Context::now`] when the process started.
     pub started: Duration,
     /// The delay between `started` and the start of the program.
     #[doc(hidden)]
     pub delay: Duration,
-    /// The node of its agent.
+    /// The node of the task's agent.
     #[doc(hidden)]
     pub host: NodeIndex,
     pub(crate) program: Option<Arc<Program>>,

@@ -66,7 +66,7 @@ impl Group {
         &self.name
     }
 
-    /// The nodes of its instances.
+    /// The nodes of the scheduler's instances.
     #[must_use]
     pub fn nodes(&self) -> &[NodeIndex] {
         &self.nodes
@@ -150,7 +150,7 @@ impl Group {
         self.open.get_mut(&id)?.1.take()
     }
 
-    /// Returns false if the request has been answered before.
+    /// Marks a request as answered. Returns `false` if it was already answered.
     pub(crate) fn close_request(&mut self, id: u64) -> bool {
         self.open.remove(&id).is_some()
     }

@@ -147,7 +147,7 @@ impl Run<'_> {
         })
     }
 
-    /// One of the counts that the users of apps and jobs keep.
+    /// Sums the count `name` over the simulated users of apps and jobs.
     pub(super) fn count_of_users(&self, name: &str) -> u64 {
         let groups = self.world.groups.iter();
         groups.map(|group| group.users().count(name)).sum()

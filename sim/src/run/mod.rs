@@ -52,7 +52,7 @@ use tepui_core::model::ResourceOperation;
 /// How often the goals are checked while the cluster converges.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// How long after the healing the goals are checked for the first time.
+/// The delay between healing all faults and the first check of the goals.
 const SETTLE: Duration = Duration::from_millis(1);
 
 /// Selects what a run records besides its verdict.
@@ -220,7 +220,7 @@ impl<'a> Run<'a> {
             }
         }
         self.check_all();
-        let outcome = outcome::judge(&mut self);
+        let outcome = outcome::evaluate(&mut self);
         (outcome, self.world)
     }
 
@@ -327,8 +327,8 @@ impl<'a> Run<'a> {
         self.world.cue(Cue::Network);
     }
 
-    /// The nodes that must stay dead after the healing. With `core: majority`, these are the dead
-    /// masters that are not needed for a majority.
+    /// The nodes that stay dead when all faults are healed. With `core: majority`, these are the
+    /// dead masters that are not needed for a majority.
     fn written_off(&self) -> Vec<NodeIndex> {
         if self.plan.scenario.liveness.core == Core::All {
             return Vec::new();
@@ -345,8 +345,8 @@ impl<'a> Run<'a> {
         let phase = self.plan.scenario.liveness.within.0;
         let end = healed_at + phase;
         let mut open = self.goals();
-        // Let the nodes receive the requests that the healing has sent before the goals are checked
-        // for the first time.
+        // Healing has sent requests. Let the nodes receive them before the first check of the
+        // goals.
         self.advance(self.world.now + SETTLE);
         loop {
             self.check_goals(&mut open, healed_at);

@@ -24,8 +24,8 @@ impl Run<'_> {
     }
 
     pub(super) fn end_orphans(&mut self) {
-        // A scheduler that was stopped may have exited only after the healing. Start it again
-        // before looking for frameworks without a scheduler.
+        // A stopped scheduler may have exited only after all faults were healed. Restart it before
+        // looking for frameworks without a scheduler.
         self.renew_ended();
         for framework_id in self.orphans() {
             self.order(Want::Ask(Request::Teardown { framework_id }));

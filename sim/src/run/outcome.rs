@@ -70,7 +70,7 @@ pub struct Outcome {
     pub faults: u64,
     /// How long the run was, in simulated seconds.
     pub simulated_s: f64,
-    /// How many seconds after the healing the cluster had converged. `None` if it did not.
+    /// The seconds from healing all faults until the cluster converged, or `None` if it did not.
     pub converged_after_s: Option<f64>,
     /// The violated invariants.
     pub violations: Vec<Violation>,
@@ -119,7 +119,7 @@ impl Outcome {
     }
 }
 
-pub(super) fn judge(run: &mut Run<'_>) -> Outcome {
+pub(super) fn evaluate(run: &mut Run<'_>) -> Outcome {
     let mut judged = Vec::new();
     let mut violations = run.world.observer.violations().to_vec();
     judged.push(Judged {
@@ -133,15 +133,15 @@ pub(super) fn judge(run: &mut Run<'_>) -> Outcome {
     let safe = violations.is_empty();
     let counts = counts(run);
     let expect = &run.plan.scenario.expect;
-    judge_most(run, &expect.at_most, &counts, &mut judged);
-    judge_least(&expect.at_least, &counts, &mut judged);
-    judge_probes(run, &mut judged);
+    evaluate_most(run, &expect.at_most, &counts, &mut judged);
+    evaluate_least(&expect.at_least, &counts, &mut judged);
+    evaluate_probes(run, &mut judged);
     if safe {
         judged.extend(run.omitted());
         judged.extend(run.demands());
     }
     let as_expected = judged[1..].iter().all(|judged| judged.held);
-    let live = judge_goals(run, &mut judged, &mut violations);
+    let live = evaluate_goals(run, &mut judged, &mut violations);
     let stuck = violations.iter().any(|v| v.invariant == NO_PROGRESS);
     let verdict = if stuck {
         Verdict::NoProgress
@@ -215,7 +215,7 @@ fn counts(run: &Run<'_>) -> BTreeMap<&'static str, u64> {
     COUNTS.iter().map(|name| (*name, value(name))).collect()
 }
 
-fn judge_most(
+fn evaluate_most(
     run: &Run<'_>,
     bounds: &BTreeMap<String, u64>,
     counts: &BTreeMap<&'static str, u64>,
@@ -242,7 +242,7 @@ fn judge_most(
     }
 }
 
-fn judge_least(
+fn evaluate_least(
     bounds: &BTreeMap<String, u64>,
     counts: &BTreeMap<&'static str, u64>,
     judged: &mut Vec<Judged>,
@@ -258,7 +258,11 @@ fn judge_least(
     }));
 }
 
-fn judge_goals(run: &Run<'_>, judged: &mut Vec<Judged>, violations: &mut Vec<Violation>) -> bool {
+fn evaluate_goals(
+    run: &Run<'_>,
+    judged: &mut Vec<Judged>,
+    violations: &mut Vec<Violation>,
+) -> bool {
     let healed_at = run.healed_at;
     let phase = run.plan.scenario.liveness.within.0;
     let mut all = true;
@@ -289,7 +293,7 @@ fn judge_goals(run: &Run<'_>, judged: &mut Vec<Judged>, violations: &mut Vec<Vio
     all
 }
 
-fn judge_probes(run: &Run<'_>, judged: &mut Vec<Judged>) {
+fn evaluate_probes(run: &Run<'_>, judged: &mut Vec<Judged>) {
     for probe in &run.plan.scenario.expect.probes {
         let times = run.world.observer.probes.get(probe.as_str());
         judged.push(Judged {

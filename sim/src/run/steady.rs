@@ -30,7 +30,8 @@ impl Run<'_> {
         // datagrams in a row.
         self.world.net.config.loss = Chance::NEVER;
         self.cut_one_link();
-        // An agent that missed a ping before the healing may notice it only during this time.
+        // An agent that missed a ping while faults were active may only notice that during this
+        // grace period.
         self.advance(self.world.now + GRACE);
         let before = self.restless();
         self.advance(self.world.now + lasts.0);

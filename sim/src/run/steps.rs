@@ -31,7 +31,7 @@ pub(super) struct StepState<'a> {
     pub occurred: u64,
     /// How often the step was executed.
     pub done: u32,
-    /// When the `for` of its last execution is over.
+    /// When the duration (`for`) of the step's last execution ends.
     pub ends_at: SimTime,
     /// Since when the target of the step has selected no node.
     pub no_target_since: Option<SimTime>,
@@ -195,7 +195,9 @@ impl Run<'_> {
         state.done += 1;
         state.ends_at = now + step.lasts.unwrap_or_default();
         let done = state.done;
-        self.world.counts.faults += u64::from(state.list == FAULTS);
+        if state.list == FAULTS {
+            self.world.counts.faults += 1;
+        }
         *self.kinds.entry(step.action.name()).or_default() += 1;
         if let Some((node, ballot)) = leader
             && self.is_silent(node)
@@ -228,7 +230,7 @@ impl Run<'_> {
 
     pub(super) fn undo(&mut self, undo: Undo) {
         if self.healing {
-            // The healing has already undone everything.
+            // All faults were already healed, so there is nothing left to undo.
             return;
         }
         match undo {

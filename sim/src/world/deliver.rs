@@ -124,7 +124,7 @@ impl World {
     }
 
     fn send_by_rule(&mut self, from: NodeIndex, to: NodeIndex, message: log::Message) {
-        let Some((key, action)) = self.net.rules.judge(from, to, &message) else {
+        let Some((key, action)) = self.net.rules.first_match(from, to, &message) else {
             self.send_freely(from, to, message);
             return;
         };

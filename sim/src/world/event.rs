@@ -266,20 +266,20 @@ pub enum Delivery {
 
 impl Payload {
     /// The first rule of a scripted fault that matches this message, with its action.
-    pub(super) fn judge(
+    pub(super) fn first_match(
         &self,
         rules: &mut Rules,
         from: NodeIndex,
         to: NodeIndex,
     ) -> Option<(RuleKey, RuleAction)> {
         match self {
-            Payload::Log(message) => rules.judge(from, to, message),
-            Payload::AgentToMaster(message) => rules.judge(from, to, message),
-            Payload::MasterToAgent(message) => rules.judge(from, to, message),
-            Payload::SchedulerToMaster(message) => rules.judge(from, to, message),
-            Payload::MasterToScheduler(message) => rules.judge(from, to, message),
-            Payload::ExecutorToAgent(message) => rules.judge(from, to, message),
-            Payload::AgentToExecutor(message) => rules.judge(from, to, message),
+            Payload::Log(message) => rules.first_match(from, to, message),
+            Payload::AgentToMaster(message) => rules.first_match(from, to, message),
+            Payload::MasterToAgent(message) => rules.first_match(from, to, message),
+            Payload::SchedulerToMaster(message) => rules.first_match(from, to, message),
+            Payload::MasterToScheduler(message) => rules.first_match(from, to, message),
+            Payload::ExecutorToAgent(message) => rules.first_match(from, to, message),
+            Payload::AgentToExecutor(message) => rules.first_match(from, to, message),
             Payload::End => None,
         }
     }

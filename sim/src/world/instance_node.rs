@@ -66,7 +66,8 @@ impl World {
         };
         let before = instance.term();
         let effects = instance.handle(now, input);
-        // An instance may release outputs and step down within one input.
+        // An instance may release outputs and step down within one input, so fall back to its
+        // previous term.
         let term = instance.term().or(before).unwrap_or_default();
         for effect in effects {
             self.on_instance_effect(group, index, term, effect);
@@ -130,7 +131,7 @@ impl World {
         match *notice {
             Notice::Elected { term } => {
                 let result = self.observer.terms.on_elected(group, term);
-                self.observer.judge(self.now, index, result);
+                self.observer.record_check(self.now, index, result);
                 self.groups[group].on_elected(term, index);
             }
             Notice::Leading { term, .. } if self.is_latest_leader(group, index) => {

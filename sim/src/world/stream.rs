@@ -127,7 +127,7 @@ impl World {
         if !self.net.rules.is_empty() {
             let connection = self.net.connections.find(key).expect("resolved");
             let to = connection.end(side.other()).node;
-            match payload.judge(&mut self.net.rules, from, to) {
+            match payload.first_match(&mut self.net.rules, from, to) {
                 Some((_, RuleAction::Drop | RuleAction::Hold)) => {
                     self.counts.faults += 1;
                     self.sever(key);

@@ -180,7 +180,7 @@ impl World {
         self.inform_users(group, Happening::ProcessStart(&process));
     }
 
-    /// Call this when a task's process has ended.
+    /// Tells the simulated users that a task's process has exited.
     pub(super) fn report_process_end(
         &mut self,
         framework_id: &FrameworkId,

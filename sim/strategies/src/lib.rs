@@ -193,7 +193,7 @@ impl Scenario {
             Harm::CutInbound => cut("in"),
             Harm::PowerCut => format!("power_cut: {node}"),
         };
-        // Other faults may leave the cluster without a leader until the healing.
+        // Other faults may leave the cluster without a leader until all faults are healed.
         let optional = match fault.node {
             Node::Leader => ", optional: true",
             _ => "",

@@ -30,7 +30,7 @@ pub struct Progress {
 pub struct Shrunk {
     /// The scenario. It sets its seed, and needs no other file.
     pub text: String,
-    /// The seed with which it fails.
+    /// The seed with which the shrunk scenario fails.
     pub seed: u64,
     /// How many runs the search took.
     pub runs: u64,

@@ -345,10 +345,10 @@ impl Sheet {
 /// A linear axis.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Axis {
-    /// The values at its two ends.
+    /// The values at the two ends of the axis.
     pub(super) low: f64,
     pub(super) high: f64,
-    /// The positions of its two ends.
+    /// The positions of the two ends of the axis.
     pub(super) from: f64,
     pub(super) to: f64,
     /// The smallest distance between two values that are marked on the axis: 1 for counts.

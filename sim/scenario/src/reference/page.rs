@@ -37,7 +37,8 @@ struct Page {
     seen: BTreeSet<String>,
 }
 
-/// `StepEntry` as `step`, `AgentGroup` as `agent group`.
+/// Converts a type name to a heading: `StepEntry` becomes `step`, and `AgentGroup` becomes `agent
+/// group`.
 fn title(name: &str) -> String {
     let mut title = String::new();
     for letter in name.trim_end_matches("Entry").chars() {

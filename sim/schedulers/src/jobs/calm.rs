@@ -57,7 +57,7 @@ impl Model {
             }
             self.judged += 1;
             if due > self.excused_until.max(demand.wrong_clock_until) {
-                self.judge(cx, cluster, due)?;
+                self.check_window(cx, cluster, due)?;
             }
         }
         Ok(())
@@ -79,7 +79,12 @@ impl Model {
         is_going && (!self.job.concurrent || is_behind)
     }
 
-    fn judge(&self, cx: &mut Context<'_>, cluster: &Cluster, due: i64) -> Result<(), Broken> {
+    fn check_window(
+        &self,
+        cx: &mut Context<'_>,
+        cluster: &Cluster,
+        due: i64,
+    ) -> Result<(), Broken> {
         let end = self.window_end(due);
         if self.starts_of(due).iter().any(|start| start.at <= end) {
             cx.probe("jobs.started-in-window");

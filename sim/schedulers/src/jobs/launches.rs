@@ -21,7 +21,7 @@ pub(super) struct Launch {
     pub(super) agent_id: AgentId,
     pub(super) at: i64,
     pub(super) term: u64,
-    /// The [`Model::generation`] of its job.
+    /// The [`Model::generation`] of the launched job.
     pub(super) generation: u32,
     /// Whether the agent was already cut off at the launch, before the master had noticed.
     pub(super) is_blind: bool,

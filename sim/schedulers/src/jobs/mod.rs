@@ -55,7 +55,7 @@ type Context<'a> = tepui_sim::replicated::Context<'a, tepui_jobs::Jobs>;
 type Broken = (&'static str, String);
 
 fn require(holds: bool, id: &'static str, found: impl FnOnce() -> String) -> Result<(), Broken> {
-    holds.then_some(()).ok_or_else(|| (id, found()))
+    if holds { Ok(()) } else { Err((id, found())) }
 }
 
 fn report(cx: &mut Context<'_>, result: Result<(), Broken>) {

@@ -47,7 +47,8 @@ pub(crate) struct Settings {
     until: Option<Duration>,
     /// How many jobs are created at most.
     jobs: usize,
-    /// How long after the healing the last audit takes place. All jobs are deleted after it.
+    /// The time from healing all faults until the last audit. All jobs are deleted after that
+    /// audit.
     quiet: Duration,
     /// Whether every scheduled time must start in its window, even during faults, and run exactly
     /// once to completion.
@@ -287,7 +288,9 @@ impl Users for Owners {
         let is_delete = matches!(model.pending, Some(Change::Delete));
         match (asked, result) {
             (RequestKind::Run, answer) => {
-                model.manual.1 += usize::from(matches!(answer, Ok(Ok(_))))
+                if matches!(answer, Ok(Ok(_))) {
+                    model.manual.1 += 1;
+                }
             }
             (RequestKind::Kill(newest), answer) => {
                 if matches!(answer, Ok(Ok(_))) {

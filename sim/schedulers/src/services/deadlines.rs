@@ -55,7 +55,7 @@ pub(super) struct Deadlines {
 fn losses(view: &AppView, earlier: &Tasks) -> usize {
     let is_lost = |before: &Task| match view.tasks.get(&before.id) {
         Some(task) => {
-            before.is_serving() && !task.is_serving() && task.kill != Some(KillCause::Replaced)
+            before.is_ready() && !task.is_ready() && task.kill != Some(KillCause::Replaced)
         }
         None => true,
     };
@@ -86,7 +86,7 @@ impl Watch {
     }
 
     fn record(&mut self, view: &AppView, phase: Phase, now: Now) {
-        let is_kept = |task: &Task| task.is_serving() && !(task.is_outdated && self.is_upgrade);
+        let is_kept = |task: &Task| task.is_ready() && !(task.is_outdated && self.is_upgrade);
         let is_moving = |task: &Task| task.is_evacuating || task.is_misplaced;
         let standing = Standing {
             phase,
@@ -143,7 +143,8 @@ impl Deadlines {
         self.watches.clear();
     }
 
-    /// Call this after each step, with the app's tasks before it.
+    /// Updates the app's deployment state. Call this after each step, with the app's tasks from
+    /// before the step.
     pub fn on_step(
         &mut self,
         leader: &Services,
@@ -157,12 +158,12 @@ impl Deadlines {
         if let Some(watch) = &mut watch {
             watch.losses += losses(view, earlier);
             for task in earlier.values() {
-                let has_ended = task.is_serving() && !view.tasks.contains_key(&task.id);
+                let has_ended = task.is_ready() && !view.tasks.contains_key(&task.id);
                 if has_ended && !task.is_outdated && truth.lives[&task.id].has_crashed {
                     watch.crashes += 1;
                 }
             }
-            if let Some(failed_deployment) = &view.setback
+            if let Some(failed_deployment) = &view.failed_deployment
                 && failed_deployment.deployment == watch.deployment
                 && matches!(
                     failed_deployment.outcome,
@@ -207,7 +208,7 @@ impl Deadlines {
         let reconciled_for = tenure.subscribed_for(now).saturating_sub(RECONCILED_AFTER);
         let waited = now.mono.since(watch.changed_at).min(reconciled_for);
         let rules = watch.rules;
-        let is_judged = !matches!(standing.phase, Phase::Paused | Phase::Returning);
+        let is_judged = !matches!(standing.phase, Phase::Paused | Phase::RollingBack);
         let can_fail = is_judged && watch.is_upgrade && rules.deadline.is_some();
         if can_fail && watch.crashes >= CRASHES_MAX && !reconciled_for.is_zero() {
             let found = format!("{id} has not failed after {} crashes", watch.crashes);
@@ -222,7 +223,7 @@ impl Deadlines {
             {
                 let mut extension = Duration::ZERO;
                 for task in view.tasks.values() {
-                    if task.is_on_trial && task.is_healthy() == Some(true) {
+                    if task.awaits_min_uptime && task.is_healthy() == Some(true) {
                         let uptime = task.definition.app.rollout.min_uptime;
                         extension = extension.max(uptime.unwrap_or(min_uptime));
                     }

@@ -60,7 +60,7 @@ impl Decisions {
         self.timeouts.on_kill(now, task_id, task, confirmed_for)
     }
 
-    /// Call this with the answer to every request.
+    /// Processes the response to a request. Call this for every request.
     pub fn on_answer(&mut self, cx: &Context<'_>, id: u64) -> Verdict {
         match (&mut self.adaptive, cx.leader_now()) {
             (Some(adaptive), Some(now))
@@ -113,7 +113,7 @@ impl Decisions {
             let earlier = before.remove(&id).unwrap_or_default();
             if !Arc::ptr_eq(&earlier, &view.tasks) {
                 let verdict = self.timeouts.on_tasks(now, &view, &earlier);
-                let verdict = verdict.and(self.judge(cx, leader, &view, &earlier, truth));
+                let verdict = verdict.and(self.check_decisions(cx, leader, &view, &earlier, truth));
                 enforce(
                     cx,
                     verdict.map_err(|(promise, found)| (promise, format!("{id}: {found}"))),
@@ -132,7 +132,7 @@ impl Decisions {
         truth.restarted.extend(before.into_keys());
     }
 
-    fn judge(
+    fn check_decisions(
         &mut self,
         cx: &mut Context<'_>,
         leader: &Services,

@@ -277,7 +277,7 @@ impl Effects {
             Change::KillAndScale(selection) => {
                 for task in before.selected(selection).filter(|one| one.kill.is_none()) {
                     // The scheduler may have killed the task itself before the request arrived.
-                    let is_settled = before.deployments.is_empty() && task.is_serving();
+                    let is_settled = before.deployments.is_empty() && task.is_ready();
                     if !is_settled || leader.task(&task.id)?.kill != Some(KillCause::Scaled) {
                         return None;
                     }
@@ -312,7 +312,7 @@ impl Effects {
                     };
                 }
             }
-            Change::Return(_) | Change::Attach { .. } => return None,
+            Change::AutoRevert(_) | Change::Attach { .. } => return None,
         }
         Some(())
     }

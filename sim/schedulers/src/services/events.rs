@@ -49,7 +49,7 @@ impl Subscriber {
         }
         self.states.retain(|_, state| !state.is_over());
         for (id, state) in &self.states {
-            // A task that is given up is unreachable in its last event.
+            // The last event of a task that the scheduler has given up reports it as unreachable.
             if *state != TaskState::Unreachable && leader.task(id).is_none() {
                 return Err((PROMISE, format!("{id} has ended without an event")));
             }

@@ -44,7 +44,7 @@ fn app_difference(cx: &Context<'_>, view: &AppView, agents: usize) -> Option<Str
     let tasks: Vec<_> = view.tasks.values().filter(|t| !t.is_inactive).collect();
     let serving = tasks
         .iter()
-        .filter(|t| t.is_serving() && processes(cx, t).is_some())
+        .filter(|t| t.is_ready() && processes(cx, t).is_some())
         .count();
     if (serving, tasks.len()) != (wanted, wanted) {
         return Some(format!(

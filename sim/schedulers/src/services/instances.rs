@@ -47,7 +47,7 @@ pub(super) fn check(leader: &Services, now: Now, view: &AppView, is_reconciled: 
             return Err((PROMISE, found));
         }
     }
-    let is_short = count(view, Task::is_serving) < wanted && !app.every_agent;
+    let is_short = count(view, Task::is_ready) < wanted && !app.every_agent;
     if is_short && leader.why(now, &app.id).is_none() {
         let found = format!("{} lacks instances, and shows no reason", app.id);
         return Err(("services.waits-are-explained", found));

@@ -85,7 +85,8 @@ impl Outages {
             };
             task.kill.is_none() && self.length(&task.id, now).saturating_sub(TOLERANCE) > limit
         };
-        // An app that waits for its step still follows an earlier strategy.
+        // An app that waits for its deployment step still follows its previous unreachable
+        // strategy.
         match view.tasks.values().find(|task| is_late(task)) {
             Some(task) if view.deployment.is_none() => {
                 Err((PROMISE, format!("{} is awaited for too long", task.id)))

@@ -15,7 +15,7 @@ use tepui_services::{
 };
 use tepui_workload::{Agent, Operator};
 
-/// One app after a step.
+/// The state of one app after a scheduler step, against which launches and kills are checked.
 pub(super) struct Scene<'a> {
     pub view: &'a AppView,
     pub wanted: &'a App,
@@ -189,7 +189,7 @@ impl Scene<'_> {
             kill: None,
             ..task.clone()
         };
-        if !is_chosen || !is_free || self.truth.is_doomed(task) || !spared.is_serving() {
+        if !is_chosen || !is_free || self.truth.is_doomed(task) || !spared.is_ready() {
             return Ok(());
         }
         let kind = |t: &Task| {
@@ -204,14 +204,14 @@ impl Scene<'_> {
         let is_unchanged = |one: &Task| {
             earlier
                 .get(&one.id)
-                .is_some_and(|before| before.is_serving() == one.is_serving())
+                .is_some_and(|before| before.is_ready() == one.is_ready())
         };
         for other in self.view.tasks.values() {
             if !is_alive(other) || kind(other) != kind(task) || !is_unchanged(other) {
                 continue;
             }
             let comes_first = match self.wanted.kill_selection {
-                _ if !other.is_serving() => true,
+                _ if !other.is_ready() => true,
                 KillSelection::YoungestFirst => other.staged_at > task.staged_at,
                 KillSelection::OldestFirst => other.staged_at < task.staged_at,
             };
@@ -263,7 +263,7 @@ impl Scene<'_> {
         let left = self.count(serves);
         let is_double = self.wanted.every_agent && task.is_misplaced;
         // The step that kills the task may also have learnt that it is no longer ready.
-        let has_served = before.is_serving() && task.reported == TaskState::Running;
+        let has_served = before.is_ready() && task.reported == TaskState::Running;
         if !has_served || task.is_healthy() == Some(false) || is_double {
             return Ok(());
         }

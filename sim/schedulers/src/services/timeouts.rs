@@ -141,11 +141,12 @@ impl Timeouts {
             let waited = now.mono.since(watch.since);
             not_early(task, "is given up", waited, self.config.launch_timeout)?;
         }
-        if before.is_on_trial && !task.is_on_trial {
+        if before.awaits_min_uptime && !task.awaits_min_uptime {
             let uptime = now.mono.since(watch.up_since.unwrap_or(now.mono));
             not_early(task, "ends its trial", uptime, self.min_uptime(task))?;
         }
-        // An app that waits for its step still follows an earlier strategy.
+        // An app that waits for its deployment step still follows its previous unreachable
+        // strategy.
         if task.is_inactive
             && !before.is_inactive
             && view.deployment.is_none()
@@ -231,7 +232,7 @@ impl Timeouts {
             let what = || format!("{id} has not started");
             not_late(what, waited, self.config.launch_timeout)?;
         }
-        if task.is_on_trial
+        if task.awaits_min_uptime
             && let Some(since) = watch.up_since
         {
             let what = || format!("{id} is on trial");
@@ -270,7 +271,7 @@ impl Timeouts {
                 checks.push((CheckId::Health(index), check.interval, check.timeout));
             }
         }
-        if !task.is_ready
+        if !task.passed_readiness_check
             && let Some(check) = app.readiness_checks.first()
         {
             checks.push((CheckId::Readiness, check.interval, check.timeout));

@@ -245,7 +245,7 @@ impl Deployers {
                 cx.violate("services.deployments-are-not-at-war", found);
             }
             Event::Status { task, .. }
-                if task.is_on_trial && task.reported == TaskState::Failed =>
+                if task.awaits_min_uptime && task.reported == TaskState::Failed =>
             {
                 cx.probe("services.trial-failed");
             }

@@ -59,7 +59,7 @@ impl Volumes {
             return self.give_up();
         };
         if cx.is_stored() {
-            let serving = db.tasks.values().filter(|task| task.is_serving());
+            let serving = db.tasks.values().filter(|task| task.is_ready());
             let processes = serving.filter_map(|task| cx.processes().get(&task.id));
             let used = processes.flat_map(|process| ids(&process.task.resources));
             self.precious.extend(used);

@@ -46,7 +46,7 @@ fn change(change: &Change) -> String {
         Change::ScaleGroup(id, factor) => format!("scale {id} by {}", factor.to_f64()),
         Change::RevertGroup(id, version) => format!("revert {id} to {version}"),
         Change::Rollback(id) => format!("roll back deployment {id}"),
-        Change::Return(id) => format!("return from deployment {id}"),
+        Change::AutoRevert(id) => format!("auto-revert deployment {id}"),
         Change::Attach { volumes, replace } => format!("attach {volumes:?} for {replace:?}"),
     }
 }

@@ -92,7 +92,7 @@ impl Run<'_> {
         self.spell_at(at.min(last).max(self.world.now), action, nodes, None);
     }
 
-    /// As [`Self::spell`], for cuts that are either one direction or both.
+    /// Like [`Self::spell`], for a partition in one direction or both.
     pub(in crate::run) fn spell_cuts(
         &self,
         cuts: &[(Vec<NodeIndex>, Vec<NodeIndex>)],

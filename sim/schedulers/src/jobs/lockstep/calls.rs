@@ -73,7 +73,7 @@ impl Lockstep {
         self.master.is_revived || self.jobs.deadline().is_some_and(|at| at <= soon)
     }
 
-    /// Call this for each step, after the reference has handled its input.
+    /// Checks the calls of one step. Call this after the reference has handled the step's input.
     pub(super) fn check_calls(&mut self, calls: &[Call]) -> Result<(), Broken> {
         let tasks = self.reference.tasks();
         let master = &mut self.master;

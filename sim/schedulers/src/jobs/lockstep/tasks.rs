@@ -97,7 +97,7 @@ fn texts(all: &[&str]) -> Vec<String> {
     all.iter().copied().map(String::from).collect()
 }
 
-/// Gives the job one of [`FORMS`]. Its description records which.
+/// Gives the job one of [`FORMS`], and records the form's index in the job's description.
 pub(super) fn set_form(job: &mut Job, index: usize) {
     let form = &FORMS[index];
     job.description = index.to_string();

@@ -42,7 +42,7 @@ pub(in crate::jobs) struct Launch {
     pub agent_id: AgentId,
     pub hostname: String,
     pub has_reached_agent: bool,
-    /// Whether it was launched under a constraint that counts the job's tasks.
+    /// Whether the attempt was launched under a constraint that counts the job's tasks.
     pub is_counted: bool,
     pub timers: Timers,
     framework: u32,

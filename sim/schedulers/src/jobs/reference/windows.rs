@@ -9,7 +9,8 @@ use tepui_jobs::{CatchUp, Cause, Missed, Outcome, Phase, Record, Skipped};
 
 /// A first attempt is launched at most this long after epsilon.
 const LAUNCH_MARGIN: i64 = 3_000;
-/// See [`JobModel::rests_until`].
+/// How long the scheduler may postpone scheduled times, in milliseconds; see
+/// [`JobModel::rests_until`].
 const REST: i64 = 1_000;
 
 /// The outcome for a missing offer. Its explanation is empty, because the reference does not model
@@ -87,7 +88,7 @@ impl JobModel {
             let cause = if now - due <= self.epsilon() {
                 Cause::Schedule
             } else if self.runs.iter().any(|run| run.cause == Cause::CatchUp) {
-                // Late runs go one at a time.
+                // Late runs execute one at a time, so open no further run.
                 return;
             } else {
                 Cause::CatchUp

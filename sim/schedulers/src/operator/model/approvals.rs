@@ -112,12 +112,12 @@ impl Approvals {
             self.canary = None;
             self.paused = None;
         }
-        let verdict = self.judge(web);
+        let verdict = self.check_new_tasks(web);
         (self.known).extend(web.tasks.iter().map(|task| task.id.clone()));
         verdict
     }
 
-    fn judge(&self, web: &AppRow) -> Verdict {
+    fn check_new_tasks(&self, web: &AppRow) -> Verdict {
         let mut new = (web.tasks.iter()).filter(|task| !self.known.contains(&task.id));
         let Some(task) = new.find(|task| task.build == web.build) else {
             return Ok(());

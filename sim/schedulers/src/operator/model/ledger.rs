@@ -165,7 +165,7 @@ impl Ledger {
         self.required.remove(volume);
     }
 
-    /// Call this when the scheduler has accepted an order.
+    /// Records the effects that an accepted order requires.
     pub fn acknowledge(&mut self, order: &Order, overview: &Overview) {
         match order {
             Order::SetAside(volume) => drop(self.allowed.remove(volume)),

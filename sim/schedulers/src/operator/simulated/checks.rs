@@ -85,7 +85,7 @@ impl SimulatedOperator {
         let is_overdue = |since: Duration| since.max(self.informed_since) + NOTICED_WITHIN < now;
         let views = leader.apps(&PathId::root());
         for task in views.iter().flat_map(|view| view.tasks.values()) {
-            if task.is_serving()
+            if task.is_ready()
                 && let Some(ended_at) = self.ended_at.get(&task.id)
                 && is_overdue(*ended_at)
             {

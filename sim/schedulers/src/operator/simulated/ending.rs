@@ -89,7 +89,8 @@ impl SimulatedOperator {
         // A good build can miss its deadline while the app waits for its data.
         for view in leader.apps(&PathId::root()) {
             let app = &view.definition.app;
-            if view.setback.is_some() && app.pod.is_none() && super::apps::is_broken(app) {
+            if view.failed_deployment.is_some() && app.pod.is_none() && super::apps::is_broken(app)
+            {
                 let workload = Workload::of(view.definition.app.id.as_str())?;
                 let build = self.operator.good_build(workload);
                 return Some(Order::Deploy { build, force: true });
@@ -115,7 +116,7 @@ impl SimulatedOperator {
             let serving = view
                 .tasks
                 .values()
-                .filter(|task| task.is_serving())
+                .filter(|task| task.is_ready())
                 .filter(|task| has_processes(cx, task))
                 .count();
             // The status must recover too: no app may still wait for an agent that has left.

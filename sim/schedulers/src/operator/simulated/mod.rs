@@ -70,7 +70,7 @@ pub(crate) struct SimulatedOperator {
     scripted: Option<Scripted>,
     next_order_at: Duration,
     is_order_due: bool,
-    /// The last order that deploys a build that works, after the healing.
+    /// The last order that deploys a working build, after all faults are healed.
     final_deploy: Option<Order>,
     repairs: usize,
     hosts: Vec<HostRow>,

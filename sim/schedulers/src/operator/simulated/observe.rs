@@ -17,7 +17,7 @@ fn task_row(task: &Task) -> TaskRow {
     TaskRow {
         id: task.id.to_string(),
         build: build_number(&task.definition.app),
-        is_serving: task.is_serving(),
+        is_serving: task.is_ready(),
         is_leaving: task.kill.is_some() || task.unreachable_since.is_some() || task.is_evacuating,
     }
 }

@@ -45,7 +45,10 @@ struct Open {
 impl Open {
     /// Describes how the step's deployment ended, and whether that fails the run.
     fn result(&self, leader: &Services, took: Duration) -> (String, bool) {
-        let unsuccessful = self.apps.iter().filter_map(|id| leader.app(id)?.setback);
+        let unsuccessful = self
+            .apps
+            .iter()
+            .filter_map(|id| leader.app(id)?.failed_deployment);
         let failures = unsuccessful.filter(|one| {
             one.version > self.after
                 && matches!(one.outcome, Outcome::Failed | Outcome::Reverted(_))

@@ -26,7 +26,7 @@ impl Condition {
         if task.kill.is_some() || checks.clone().any(|one| one.alive == Some(false)) {
             Condition::Failing
         } else if task.state() == TaskState::Running
-            && task.is_ready
+            && task.passed_readiness_check
             && checks.all(|one| one.alive.is_some())
         {
             Condition::Serving
@@ -43,7 +43,7 @@ pub struct Existing {
     pub task: Arc<Task>,
     /// What the instance's program does.
     pub condition: Condition,
-    /// How many of its processes run. Only a pod has more than one.
+    /// How many of the instance's processes are running. Only a pod has more than one.
     pub processes: usize,
 }
 

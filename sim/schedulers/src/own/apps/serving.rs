@@ -257,7 +257,7 @@ impl Serving {
             if self.excused.contains_key(&view.definition.app.id) {
                 return self.count(&view.definition.app.id);
             }
-            let tasks = view.tasks.values().filter(|task| task.is_serving());
+            let tasks = view.tasks.values().filter(|task| task.is_ready());
             let instances = tasks.filter_map(|task| self.instances.get(&task.id));
             instances.filter(|instance| instance.serves).count()
         };

@@ -49,16 +49,15 @@ impl Start {
             return false;
         };
         // After a failover the scheduler chooses the agents itself.
-        let host = match hosts.contains_key(&process.host) {
-            true => process.host,
-            false => {
-                let found = format!(
-                    "{app} starts on {}, because a fault came before `when: apps-placed`",
-                    process.hostname
-                );
-                self.misplaced.get_or_insert((process.started, found));
-                *hosts.keys().next().expect("no entry is empty")
-            }
+        let host = if hosts.contains_key(&process.host) {
+            process.host
+        } else {
+            let found = format!(
+                "{app} starts on {}, because a fault came before `when: apps-placed`",
+                process.hostname
+            );
+            self.misplaced.get_or_insert((process.started, found));
+            *hosts.keys().next().expect("no entry is empty")
         };
         hosts.entry(host).and_modify(|left| *left -= 1);
         hosts.retain(|_, left| *left > 0);

@@ -36,7 +36,7 @@ impl Approvals {
     ) -> Verdict {
         let id = &view.definition.app.id;
         let had_canaries = self.with_canaries.remove(id);
-        if view.setback != before.setback {
+        if view.failed_deployment != before.failed_deployment {
             keeps_pause(cx, leader, [before, view], rollouts)?;
             if had_canaries {
                 let config = before.definition.last_config_change_at;
@@ -50,7 +50,8 @@ impl Approvals {
         let rollout = cx.leader_now().and_then(|now| leader.rollout(now, id));
         let has_canaries = rollout.is_some_and(|one| one.canaries > 0);
         // If all instances are canaries, the promotion ends the deployment in the same step.
-        let has_succeeded = before.deployment.is_some() && view.setback == before.setback;
+        let has_succeeded =
+            before.deployment.is_some() && view.failed_deployment == before.failed_deployment;
         if has_canaries {
             self.with_canaries.insert(id.clone());
         } else if view.deployment.is_some() || view.definition != before.definition || has_succeeded
@@ -75,7 +76,7 @@ impl Approvals {
         };
         // These timers run only while the leader has recent task states and is allowed to kill.
         let is_informed = rollout.time_left.is_some() || rollout.promotes_in.is_some();
-        let serving = view.tasks.values().filter(|task| task.is_serving()).count();
+        let serving = view.tasks.values().filter(|task| task.is_ready()).count();
         // A new leader kills nothing before it has the list of secrets.
         let may_kill = is_informed && app.secrets.is_empty() && !app.is_resident();
         if !may_kill || serving <= view.instances as usize {
@@ -98,7 +99,7 @@ impl Approvals {
         let Some(unapproved) = self.unapproved.get(&scene.wanted.id) else {
             return Ok(());
         };
-        // A volume on which the new version has run stays with it.
+        // A volume on which the new version has run keeps that version.
         if scene.deployment.is_some() || scene.wanted.is_resident() {
             return Ok(());
         }
@@ -123,7 +124,7 @@ fn keeps_pause(
     [before, view]: [&AppView; 2],
     rollouts: &Rollouts,
 ) -> Verdict {
-    let Some(failed_deployment) = &view.setback else {
+    let Some(failed_deployment) = &view.failed_deployment else {
         return Ok(());
     };
     let old = &before.definition;

@@ -206,7 +206,7 @@ impl Data {
 
     fn note_waiting(&mut self, apps: &BTreeMap<PathId, AppView>, now: Duration) {
         let waits = |view: &AppView| {
-            let serving = view.tasks.values().filter(|task| task.is_serving());
+            let serving = view.tasks.values().filter(|task| task.is_ready());
             let short = serving.count() < view.instances as usize || view.deployment.is_some();
             view.definition.app.is_resident() && short
         };
@@ -226,7 +226,7 @@ impl Data {
                 self.left_at.remove(key);
             }
             let task = view.task_id.as_ref().and_then(|id| leader.task(id));
-            let task = task.filter(|task| task.is_serving());
+            let task = task.filter(|task| task.is_ready());
             let given = task.and_then(|task| pods::resources(cx, task));
             let is_made = view.state == VolumeState::Spare && view.agent.is_some();
             if cx.is_stored() && (given.is_some() || is_made) {

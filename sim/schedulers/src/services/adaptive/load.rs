@@ -143,7 +143,9 @@ impl Load {
         let mut tasks = leader.measured_tasks();
         tasks.sort_by_key(|task| task.staged_at);
         let each = u64::from(self.level) * CPU_EACH / tasks.len().max(1) as u64;
-        let measured = tasks.iter().skip(usize::from(now < self.gaps[1]));
+        // During a gap, the oldest task is not measured.
+        let unmeasured = if now < self.gaps[1] { 1 } else { 0 };
+        let measured = tasks.iter().skip(unmeasured);
         let ids: Vec<TaskId> = measured.map(|task| task.id.clone()).collect();
         if !ids.is_empty() {
             let uses = ids.iter().map(|id| (id.clone(), each)).collect();
@@ -189,7 +191,12 @@ impl Load {
 
     /// Checks a change of the instance count, unless a new version has set it. Call this after each
     /// step.
-    pub fn judge(&self, cx: &mut Context<'_>, view: &AppView, before: Option<&AppView>) -> Verdict {
+    pub fn check_scaling(
+        &self,
+        cx: &mut Context<'_>,
+        view: &AppView,
+        before: Option<&AppView>,
+    ) -> Verdict {
         let app = &view.definition.app;
         let count = view.instances;
         let now = cx.now();

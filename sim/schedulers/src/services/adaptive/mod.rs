@@ -105,8 +105,8 @@ impl Adaptive {
         let mut has_returned = false;
         for (id, view) in &self.seen {
             let before = earlier.get(id);
-            let failed_deployment = view.setback.as_ref();
-            if before.is_none_or(|v| v.setback != view.setback)
+            let failed_deployment = view.failed_deployment.as_ref();
+            if before.is_none_or(|v| v.failed_deployment != view.failed_deployment)
                 && let Some(new) = failed_deployment
             {
                 has_returned |= matches!(new.outcome, Outcome::Reverted(_));
@@ -117,7 +117,7 @@ impl Adaptive {
                 (self.approvals).on_step(cx, leader, [before, view], &self.rollouts, truth)?;
             }
             pods::checks_end_with_containers(cx, view)?;
-            self.load.judge(cx, view, before)?;
+            self.load.check_scaling(cx, view, before)?;
         }
         acknowledged.is_uncertain |= has_returned;
         if has_returned && let Some(id) = earlier.keys().find(|id| !self.seen.contains_key(*id)) {

@@ -35,7 +35,8 @@ const SIZE_MAX: u64 = 200;
 
 fn rollout(app: &App, rng: &mut Rng) -> Rollout {
     let deadline = pick(rng, &[None, Some(4), Some(4), Some(9)]).map(Duration::from_secs);
-    let canaries = pick(rng, &[0, 1, 1, 2]) * u32::from(!app.every_agent);
+    let drawn = pick(rng, &[0, 1, 1, 2]);
+    let canaries: u32 = if app.every_agent { 0 } else { drawn };
     Rollout {
         deadline,
         auto_revert: deadline.is_some() && rng.chance(5, 6),

@@ -107,8 +107,10 @@ impl Rollouts {
     }
 
     pub fn may_remove(&self, id: &PathId) -> Verdict {
-        let found = || (RETURNS, format!("a rollback has removed {id}"));
-        self.is_changing.then_some(()).ok_or_else(found)
+        if self.is_changing {
+            return Ok(());
+        }
+        Err((RETURNS, format!("a rollback has removed {id}")))
     }
 
     /// Checks a newly failed deployment of an app. Call this before [`Self::on_step`].
@@ -120,7 +122,7 @@ impl Rollouts {
         truth: &Truth,
     ) -> Verdict {
         let app = &view.definition.app;
-        let failed_deployment = view.setback.as_ref().expect("it is new");
+        let failed_deployment = view.failed_deployment.as_ref().expect("it is new");
         if !matches!(
             failed_deployment.outcome,
             Outcome::Reverted(_) | Outcome::Failed
@@ -242,13 +244,13 @@ impl Rollouts {
         if let Some(id) = &scene.view.deployment {
             let is_early = self.paused.contains(id) && !task.is_evacuating && !task.is_misplaced;
             let found = || (CANARIES, format!("{} is replaced in a pause", task.id));
-            return (!is_early).then_some(()).ok_or_else(found);
+            return if is_early { Err(found()) } else { Ok(()) };
         }
         let asked_at = self.moves.get(&task.id);
         let instances = scene.wanted.instances as usize;
         if asked_at.is_none_or(|at| *at + MOVE_HOLDS < scene.now)
             || scene.wanted.upgrade.capacity(instances) == instances
-            || !(before.is_serving() && task.reported == before.reported)
+            || !(before.is_ready() && task.reported == before.reported)
             || task.is_healthy() == Some(false)
         {
             return Ok(());

@@ -165,8 +165,8 @@ impl Secrets {
         let left = (id.clone(), old.last_config_change_at);
         let config = (id.clone(), new.last_config_change_at);
         truth.restarted.insert(id.clone());
-        if let Some(failed_deployment) = &view.setback
-            && view.setback != before.setback
+        if let Some(failed_deployment) = &view.failed_deployment
+            && view.failed_deployment != before.failed_deployment
         {
             truth.undone.insert(left.clone());
             if matches!(

@@ -127,7 +127,7 @@ impl Bench {
     pub fn has_failed(&self, app: &App) -> bool {
         let outcome = self
             .view(app)
-            .setback
+            .failed_deployment
             .map(|failed_deployment| failed_deployment.outcome);
         matches!(outcome, Some(Outcome::Failed | Outcome::Reverted(_)))
     }
@@ -170,7 +170,7 @@ impl Bench {
     pub fn serving(&self, app: &App) -> usize {
         self.instances(app)
             .iter()
-            .filter(|task| task.is_serving())
+            .filter(|task| task.is_ready())
             .count()
     }
 

@@ -263,7 +263,7 @@ impl Bench {
                 .app(id)
                 .map(|view| view.tasks)
                 .unwrap_or_default();
-            let serving = tasks.values().filter(|task| task.is_serving()).count();
+            let serving = tasks.values().filter(|task| task.is_ready()).count();
             extremes.fewest_serving = extremes.fewest_serving.min(serving);
             extremes.most_tasks = extremes.most_tasks.max(tasks.len());
         }

@@ -206,7 +206,7 @@ fn lost_and_late_results_do_not_count(bench: &mut Bench) -> Checked {
         b.probes.len() > 2
     })?;
     require(
-        bench.shows(&id, Task::is_serving),
+        bench.shows(&id, Task::is_ready),
         "only the latest probe counts",
     )
 }

@@ -305,7 +305,7 @@ fn tasks_that_return_keep_their_start(bench: &mut Bench) -> Checked {
     bench.maybe_fail_over()?;
     bench.return_host(bench.host_of(&task))?;
     let is_back = bench.shows(&task.id, |now| {
-        now.is_serving() && now.started_at == task.started_at
+        now.is_ready() && now.started_at == task.started_at
     });
     require(is_back, "a task that returns is ready as before")
 }

@@ -335,7 +335,7 @@ fn only_unchecked_containers_may_finish(bench: &mut Bench) -> Checked {
     if !is_checked {
         bench.maybe_fail_over()?;
         bench.stays(5 * SECOND, "the others continue", |b| {
-            b.shows(&task.id, Task::is_serving)
+            b.shows(&task.id, Task::is_ready)
         })?;
         bench.exit(&main, TaskState::Finished)?;
     }

@@ -58,7 +58,7 @@ fn upgrades_fail_at_their_deadline(bench: &mut Bench) -> Checked {
     };
     let is_shown = bench
         .view(&new)
-        .setback
+        .failed_deployment
         .is_some_and(|one| one.outcome == outcome);
     require(
         is_shown && bench.is_defined(left),
@@ -72,7 +72,7 @@ fn upgrades_fail_at_their_deadline(bench: &mut Bench) -> Checked {
     bench.maybe_fail_over()?;
     let is_current = |b: &Bench| {
         let view = b.view(left);
-        view.setback
+        view.failed_deployment
             .is_some_and(|one| one.is_current(view.definition.version))
     };
     require(
@@ -256,12 +256,12 @@ fn returns_skip_bad_versions(bench: &mut Bench) -> Checked {
         bench.is_defined(&good),
         "the app is rolled back to the last good version",
     )?;
-    let failed_deployment = bench.view(&good).setback;
+    let failed_deployment = bench.view(&good).failed_deployment;
     bench.kill(&lost)?;
     bench.maybe_fail_over()?;
     bench.finish(&good)?;
     require(
-        bench.view(&good).setback == failed_deployment,
+        bench.view(&good).failed_deployment == failed_deployment,
         "a rollback cannot fail",
     )
 }
@@ -293,7 +293,7 @@ fn versions_that_have_served_are_known(bench: &mut Bench) -> Checked {
     } else {
         Program::CRASHING
     };
-    let mut never_served = Vec::new();
+    let mut never_ready = Vec::new();
     let mut served = Vec::new();
     for _ in 0..4 {
         let works = bench.toss();
@@ -316,10 +316,10 @@ fn versions_that_have_served_are_known(bench: &mut Bench) -> Checked {
         )?;
         match works {
             true => served.push(version),
-            false => never_served.insert(0, version),
+            false => never_ready.insert(0, version),
         }
         require(
-            history.never_served == never_served,
+            history.never_ready == never_ready,
             "versions that were never ready are marked",
         )?;
     }

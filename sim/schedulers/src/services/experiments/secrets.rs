@@ -166,7 +166,7 @@ fn failed_values_are_left(bench: &mut Bench) -> Checked {
         bench.within(2 * deadline, "the restart fails", |b| !b.is_deploying(&app))?;
         let view = bench.view(&app);
         let is_reverted = view
-            .setback
+            .failed_deployment
             .is_some_and(|one| matches!(one.outcome, Outcome::Reverted(_)));
         require(
             is_reverted == pin.is_some(),

@@ -283,7 +283,7 @@ fn forced_changes_take_upgrades_over(bench: &mut Bench) -> Checked {
     }
     let failed_deployment = bench
         .view(&new)
-        .setback
+        .failed_deployment
         .map(|one| (one.deployment.clone(), one.outcome));
     require(
         failed_deployment == Some((first, outcome)),
