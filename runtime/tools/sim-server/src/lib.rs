@@ -65,7 +65,8 @@ struct Pacing {
     speed: u32,
     /// How long simulated time stands still for the scheduler to answer an offer, to acknowledge an
     /// update, or to subscribe again.
-    #[arg(long, value_name = "TIME", default_value = "0s", value_parser = parse_duration)]
+    #[arg(long = "patience", visible_alias = "timeout", value_name = "TIME", default_value = "0s",
+          value_parser = parse_duration)]
     patience: Duration,
     /// Starts the scheduler, so that faults can kill and pause it. It finds the address in
     /// TEPUI_MASTER, and in place of {master} in its arguments.
