@@ -16,7 +16,7 @@ use clap::{Arg, CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::env::var_os;
 use std::ffi::OsStr;
 use std::process::ExitCode;
-use tepui_agent::container::keeper;
+use tepui_agent::container::watchdog;
 use tepui_commands::{daily, exec, execute};
 use tepui_isolation::launch::{HELPER, helper};
 use tepui_node::cli::{Failure, logging, report};
@@ -106,9 +106,9 @@ pub fn main() -> ExitCode {
     // Name the process: one that was started through /proc/self/exe would be listed as `exe`. An
     // error is ignored, because this is only a name.
     let _ = rustix::thread::set_name(c"tepui");
-    if first == Some(keeper::KEEPER) {
-        let kept = keeper::run(arguments);
-        return finish(match kept {
+    if first == Some(watchdog::ARGUMENT) {
+        let result = watchdog::run(arguments);
+        return finish(match result {
             Ok(()) => Ok(ExitCode::SUCCESS),
             Err(error) => Err(Failure::run(format!("the watchdog has failed: {error}"))),
         });

@@ -61,18 +61,9 @@ fn describe_sim(command: clap::Command) -> clap::Command {
 /// The parsers of `tepui sim` and `tepui plan`, with all of their subcommands.
 #[cfg(test)]
 pub(super) fn parsers() -> [clap::Command; 2] {
-    let described = describe_sim(tepui_sim::cli::command());
-    let recordings = tepui_replay::command();
-    let sim = described.mut_subcommands(|listed| {
-        // `describe_sim` lists these without their flags, because other packages parse them.
-        if listed.get_name() == "serve" {
-            return tepui_sim_server::command().name("serve");
-        }
-        recordings
-            .find_subcommand(listed.get_name())
-            .cloned()
-            .unwrap_or(listed)
-    });
+    // `describe_sim` lists `serve` without its flags.
+    let sim = describe_sim(tepui_sim::cli::command())
+        .mut_subcommand("serve", |_| tepui_sim_server::command().name("serve"));
     [sim.name("sim"), tepui_plan_cli::cli::command().name("plan")]
 }
 
@@ -97,7 +88,9 @@ fn ask_master(from: &str, path: &str) -> Result<Vec<u8>, String> {
         })?;
     let mut page = Err(String::new());
     let result = process::block_on(1, async {
-        page = leader_page(&masters, path).await;
+        page = leader_page(&masters, path)
+            .await
+            .map_err(|error| error.to_string());
         Ok(ExitCode::SUCCESS)
     });
     result.map_err(|failure| failure.message)?;

@@ -13,7 +13,7 @@ use std::process::ExitCode;
 use tepui_node::cli::{Failure, process};
 use tepui_node::http::secure::Name;
 use tepui_node::net::address;
-use tepui_security::api::{Identity, Purpose};
+use tepui_security::api::{HostIdentity, Purpose};
 use tepui_security::certificates;
 use tepui_security::directory::{self, Directory, Refused};
 use tepui_security::token::{self, Token};
@@ -170,7 +170,7 @@ fn copy_settings(
     })
 }
 
-fn wait(joining: impl Future<Output = Result<Identity, Refused>>) -> Result<ExitCode, Failure> {
+fn wait(joining: impl Future<Output = Result<HostIdentity, Refused>>) -> Result<ExitCode, Failure> {
     process::block_on(1, async {
         let joined = joining.await.map(|_| ExitCode::SUCCESS);
         joined.map_err(|why| {
@@ -185,7 +185,7 @@ fn wait(joining: impl Future<Output = Result<Identity, Refused>>) -> Result<Exit
 }
 
 /// Checks that the host in `directory` has the cluster and the role that `token` grants.
-fn fits(identity: &Identity, token: &Token, directory: &Path) -> Result<(), String> {
+fn fits(identity: &HostIdentity, token: &Token, directory: &Path) -> Result<(), String> {
     // The chain includes previous CAs, which old tokens refer to.
     let known = certificates::from_pem(&format!("{}{}", identity.chain, identity.authorities))?;
     let is_pinned = |one: &Vec<u8>| certificates::pin(one) == Ok(token.pin);

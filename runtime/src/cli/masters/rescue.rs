@@ -101,11 +101,18 @@ pub(super) fn rescue(from: &Path, to: &Path, master: &Member) -> Result<ExitCode
     };
     let history = rng.next_u64().max(1);
     let incarnation = Incarnation(rng.next_u64().max(1));
-    let at = (rescued.through, rescued.ballot);
     let now = Clock::start().now().wall;
     rescued.registry.mark_rescued(now);
-    let (snapshot, journal) = rescue::found(info, history, incarnation, at, now, rescued.state())
-        .map_err(|error| Failure::run(error.to_string()))?;
+    let (snapshot, journal) = rescue::found(
+        info,
+        history,
+        incarnation,
+        rescued.through,
+        rescued.ballot,
+        now,
+        rescued.state(),
+    )
+    .map_err(|error| Failure::run(error.to_string()))?;
     let _lock = WorkDirLock::take(to)?;
     owner::check(to, master.id)?;
     let directory = to.join("log");

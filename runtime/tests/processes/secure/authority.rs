@@ -25,7 +25,7 @@ pub(super) fn join(
     master: &str,
     token: &str,
     names: &[&str],
-) -> Result<api::Identity, String> {
+) -> Result<api::HostIdentity, String> {
     let directory = Directory::new(directory);
     let masters = [master.to_owned()];
     let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
@@ -35,7 +35,7 @@ pub(super) fn join(
     runtime.block_on(joining).map_err(|refused| refused.why)
 }
 
-fn stored(directory: &Path) -> api::Identity {
+fn stored(directory: &Path) -> api::HostIdentity {
     Directory::new(directory).identity().unwrap().unwrap()
 }
 

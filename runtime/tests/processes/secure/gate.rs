@@ -4,7 +4,7 @@ use crate::support::PATIENCE;
 use crate::support::secure::{SecureCluster, basic};
 use crate::support::until;
 use serde_json::{Value, json};
-use tepui_node::access::PLACES_MAX;
+use tepui_node::access::PERMITS_MAX;
 use tepui_testkit::http::{Connection, IN_JSON, Response, read_record};
 use tepui_testkit::identity::Identity;
 
@@ -223,7 +223,7 @@ fn flood(who: &Identity, master: &str, path: &str) -> Vec<Connection> {
         connection.ask("GET", "/health", &[], b"").unwrap();
         connection
     };
-    let some = || Vec::from_iter((0..PLACES_MAX / THREADS).map(open));
+    let some = || Vec::from_iter((0..PERMITS_MAX / THREADS).map(open));
     let mut held: Vec<Connection> = std::thread::scope(|scope| {
         let threads = [(); THREADS].map(|()| scope.spawn(some));
         threads

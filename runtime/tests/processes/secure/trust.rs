@@ -46,7 +46,7 @@ fn set_secret(cluster: &SecureCluster, name: &str) -> u64 {
 }
 
 /// Joins an agent's host on which nothing runs.
-fn join(cluster: &SecureCluster, token: &str, name: &str) -> (Directory, api::Identity) {
+fn join(cluster: &SecureCluster, token: &str, name: &str) -> (Directory, api::HostIdentity) {
     let own = cluster.path(name);
     let joined = super::authority::join(&own, cluster.master(), token, &[name]);
     (Directory::new(own), joined.unwrap())

@@ -22,7 +22,7 @@ use tepui_harness::ports::free_ports;
 use tepui_node::disk::{ReplacedFile, Wal};
 use tepui_node::driver::{Clock, Ended, Handle, NodeLoop, Ports};
 use tepui_node::net::listener::{Incoming, accept, listen};
-use tepui_node::net::masters::{ClusterIdentity, MasterLinks, Myself};
+use tepui_node::net::masters::{ClusterIdentity, LocalMaster, MasterLinks};
 use tepui_node::net::{FrameReader, FrameRoom, Kind};
 use tepui_node::node::fresh_rng;
 use tokio::sync::{Notify, mpsc, oneshot};
@@ -133,7 +133,7 @@ async fn start(me: MasterId, members: &[MasterInfo], directory: &Path) -> Result
     let config = Config::new(me, members.to_vec()).map_err(|e| text(&e))?;
     let (node, inputs) = Handle::queue();
     let (broken, mut was_broken) = mpsc::channel(64);
-    let myself = Myself {
+    let myself = LocalMaster {
         id: me,
         address: String::new(),
         cluster: ClusterIdentity::default(),
@@ -165,7 +165,8 @@ async fn start(me: MasterId, members: &[MasterInfo], directory: &Path) -> Result
         }
     });
     let port = port_of(members, me);
-    let listener = listen(IpAddr::V4(Ipv4Addr::LOCALHOST), port)?;
+    let listener =
+        listen(IpAddr::V4(Ipv4Addr::LOCALHOST), port).map_err(|error| error.to_string())?;
     let receiver = node.clone();
     tokio::spawn(accept(listener, FrameRoom::default(), move |incoming| {
         let node = receiver.clone();

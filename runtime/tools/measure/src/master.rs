@@ -44,7 +44,9 @@ impl Master {
             free_ports(1)
                 .and_then(join)
                 .map_err(|error| error.to_string())?;
-            Directory::new(hosts.security_dir(1)).install()?;
+            Directory::new(hosts.security_dir(1))
+                .install()
+                .map_err(|error| error.to_string())?;
         }
         Ok(master)
     }

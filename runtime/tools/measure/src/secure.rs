@@ -55,9 +55,10 @@ fn log_in(token_file: &Path, ca_file: &Path) -> Result<(), String> {
     let token = read(token_file)?.trim().to_owned();
     let authority = read(ca_file)?;
     secure::install(Setup {
-        authorities: certificates::from_pem(&authority)?,
+        authorities: certificates::from_pem(&authority).map_err(|error| error.to_string())?,
         ..Setup::default()
-    })?;
+    })
+    .map_err(|error| error.to_string())?;
     let identity = Identity::tls(&authority, None).map_err(|error| error.to_string())?;
     *IDENTITY.lock() = Some(identity.bearer(&token));
     secure::set_credentials(Arc::new(Bearer(token)));

@@ -75,7 +75,7 @@ impl Operated {
                 uptime.is_some_and(|uptime| uptime > CRASHED_AFTER_MS)
             };
             let serving = view.tasks.values().filter(|task| {
-                task.is_serving() && has_lasted(task) && state.export.answers(&task.agent.id)
+                task.is_ready() && has_lasted(task) && state.export.answers(&task.agent.id)
             });
             let count = serving.count() as u64;
             state.serving.insert(view.definition.app.id.clone(), count);

@@ -163,7 +163,7 @@ impl State {
                 true => self.wanted(&view),
                 false => served.min(view.instances.into()),
             };
-            let has_failed = view.setback.as_ref().is_some_and(|one| {
+            let has_failed = view.failed_deployment.as_ref().is_some_and(|one| {
                 one.at > before.now.wall
                     && matches!(one.outcome, Outcome::Failed | Outcome::Reverted(_))
             });

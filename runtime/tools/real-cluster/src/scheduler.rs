@@ -27,7 +27,7 @@ use tepui_node::driver::{Clock, Driven, Ended, Handle, NodeLoop, Ports};
 use tepui_node::net::dial::{self, dial};
 use tepui_node::net::find::Masters;
 use tepui_node::net::{FrameRoom, Kind, Links};
-use tepui_sim::framework::{Framework, FrameworkSpec, Known, LogicSpec};
+use tepui_sim::framework::{BuiltIn, Framework, FrameworkSpec, LogicSpec};
 use tokio::sync::Notify;
 
 /// The file in a scheduler's directory that has its [`Description`].
@@ -60,9 +60,9 @@ enum Described {
 /// The contents of the file [`DESCRIPTION`].
 pub(crate) fn describe(spec: &FrameworkSpec, seed: u64, masters: &[String]) -> Vec<u8> {
     let logic = match &spec.logic {
-        LogicSpec::Known(Known::Service(config)) => Described::Service(config.clone()),
-        LogicSpec::Known(Known::Execute(config)) => Described::Execute(config.clone()),
-        LogicSpec::Known(Known::Batch(config, _)) => Described::Batch(config.clone(), seed),
+        LogicSpec::BuiltIn(BuiltIn::Service(config)) => Described::Service(config.clone()),
+        LogicSpec::BuiltIn(BuiltIn::Execute(config)) => Described::Execute(config.clone()),
+        LogicSpec::BuiltIn(BuiltIn::Batch(config, _)) => Described::Batch(config.clone(), seed),
         _ => unreachable!("other workloads are refused"),
     };
     wire::encode(&Description {
@@ -207,16 +207,16 @@ pub(crate) fn run(directory: &Path) -> Result<ExitCode, Failure> {
 async fn serve(directory: &Path) -> Result<Ended, Box<dyn std::error::Error>> {
     let given: Description = wire::decode(&std::fs::read(directory.join(DESCRIPTION))?)?;
     let logic = match given.logic {
-        Described::Service(config) => Known::Service(config),
-        Described::Execute(config) => Known::Execute(config),
+        Described::Service(config) => BuiltIn::Service(config),
+        Described::Execute(config) => BuiltIn::Execute(config),
         Described::Batch(config, seed) => {
-            Known::Batch(config, Rng::from_seed(seed, &given.info.name))
+            BuiltIn::Batch(config, Rng::from_seed(seed, &given.info.name))
         }
     };
     let spec = FrameworkSpec {
         config: given.config,
         info: given.info,
-        logic: LogicSpec::Known(logic),
+        logic: LogicSpec::BuiltIn(logic),
         masters: given.masters,
     };
     let progress = Arc::new(Notify::new());

@@ -4,7 +4,7 @@ use crate::change::Change;
 use crate::cluster::{Cluster, Service};
 use crate::rivals;
 use std::collections::BTreeSet;
-use tepui_capacity::{Doubt, Name, UsedNetworks};
+use tepui_capacity::{Name, Uncertainty, UsedNetworks};
 use tepui_core::resources::Role;
 use tepui_export::{AgentState, Export, Gap, Task};
 use tepui_formats::TaskIdParts;
@@ -125,7 +125,7 @@ fn failing(change: &Change, service: &Service) -> Option<String> {
     // The runs have simulated a version of which all tasks fail.
     let is_unknown = service.reliability.contains(&Reliability::Mixed)
         || (is_late && !service.reliability.contains(&Reliability::Fails));
-    (is_unknown && starts_current).then(|| Doubt::Failures(name(service)).to_string())
+    (is_unknown && starts_current).then(|| Uncertainty::Failures(name(service)).to_string())
 }
 
 fn name(service: &Service) -> Name {
@@ -143,7 +143,7 @@ fn awaited_host(cluster: &Cluster, service: &Service) -> Option<String> {
         agent.is_some_and(|agent| agent.state == AgentState::Silent)
             && !listed.iter().any(|one| one.agent_id == task.agent.id)
     })?;
-    Some(Doubt::SilentHost(name(service), task.agent.hostname.clone()).to_string())
+    Some(Uncertainty::UnresponsiveHost(name(service), task.agent.hostname.clone()).to_string())
 }
 
 /// The runs count instances, and do not ask whether the upgrade can still be promoted.
@@ -157,14 +157,14 @@ fn lost_canary(
     let mut new = tasks.filter(|task| !task.is_outdated);
     let is_hit = new.any(|task| cluster.machine_of(&task.agent.id).is_some_and(is_removed));
     let has_canaries = service.app().rollout.canaries > 0;
-    (is_hit && has_canaries).then(|| Doubt::OpenDeployment(name(service)).to_string())
+    (is_hit && has_canaries).then(|| Uncertainty::OpenDeployment(name(service)).to_string())
 }
 
 fn unused_network(cluster: &Cluster, change: &Change) -> Option<String> {
     let mut networks = UsedNetworks::default();
     networks.add(cluster.services.as_ref()?);
     let mut apps = change.orders.after.values().filter(|app| app.instances > 0);
-    let doubt = apps.find_map(|app| networks.doubt(app))?;
+    let doubt = apps.find_map(|app| networks.uncertainty(app))?;
     Some(doubt.to_string())
 }
 

@@ -2,7 +2,7 @@
 
 use crate::change::Change;
 use crate::cluster::{Cluster, Service};
-use tepui_capacity::{Capacity, Doubt, Name, Outage, Verdict};
+use tepui_capacity::{Capacity, Name, Outage, Uncertainty, Verdict};
 use tepui_core::ids::AgentId;
 use tepui_services::placement::Reliability;
 use tepui_services::{App, AppChange, Change as Request, Mode, PathId, Services};
@@ -38,14 +38,17 @@ pub fn doubt(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<String
         return None;
     }
     let verdicts = verdicts(cluster, change, seeds)?;
-    if verdicts.contains(&Verdict::CannotTell(Doubt::HiddenLoad)) {
-        return Some(Doubt::HiddenLoad.to_string());
+    if verdicts.contains(&Verdict::CannotTell(Uncertainty::HiddenLoad)) {
+        return Some(Uncertainty::HiddenLoad.to_string());
     }
     let lacks_room = |verdict: &Verdict| match verdict {
         Verdict::DoesNotFit(_) => true,
         Verdict::CannotTell(doubt) => matches!(
             doubt,
-            Doubt::Order(_) | Doubt::OpenDeployment(_) | Doubt::TooManyApps(_) | Doubt::TooLarge
+            Uncertainty::Order(_)
+                | Uncertainty::OpenDeployment(_)
+                | Uncertainty::TooManyApps(_)
+                | Uncertainty::TooLarge
         ),
         Verdict::Fits => false,
     };
@@ -53,7 +56,7 @@ pub fn doubt(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<String
         return None;
     }
     let restarts = |name| format!("{name} loses tasks, and may take the room for them first.");
-    let race = races.then(|| Doubt::HiddenLoad.to_string());
+    let race = races.then(|| Uncertainty::HiddenLoad.to_string());
     searched.map(rescued).or(hit.map(restarts)).or(race)
 }
 
@@ -62,7 +65,7 @@ fn rescued(app: &App) -> String {
         id: app.id.to_string(),
         scheduler: String::new(),
     };
-    Doubt::Rescued(name).to_string()
+    Uncertainty::Rescued(name).to_string()
 }
 
 /// The name of a framework without apps that loses a task.

@@ -11,7 +11,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tepui_node::cli::Failure;
-use tepui_services::{PathId, Services, Setback};
+use tepui_services::{FailedDeployment, PathId, Services};
 use tepui_sim::explain;
 use tepui_sim::observe::Gauge;
 use tepui_sim::run::{Outcome, Plan, Verdict};
@@ -179,20 +179,19 @@ impl Player<'_> {
                 last_change = last_change.max(gauge.points.last().map_or(begin, |(at, _)| *at));
             }
         }
-        let setback = self.setback(change, world);
-        let is_undone = |one: &&Setback| one.outcome != tepui_services::Outcome::Failed;
-        let returned = setback
+        let failed_deployment = self.failed_deployment(change, world);
+        let is_undone = |one: &&FailedDeployment| one.outcome != tepui_services::Outcome::Failed;
+        let returned = failed_deployment
             .as_ref()
             .filter(is_undone)
             .filter(|_| change.programs.are_broken());
-        let failure =
-            setback
-                .as_ref()
-                .filter(|_| returned.is_none())
-                .map(|one| match is_undone(&one) {
-                    true => format!("fails, and undoes itself. {}", one.why),
-                    false => format!("fails. {}", one.why),
-                });
+        let failure = failed_deployment
+            .as_ref()
+            .filter(|_| returned.is_none())
+            .map(|one| match is_undone(&one) {
+                true => format!("fails, and undoes itself. {}", one.why),
+                false => format!("fails. {}", one.why),
+            });
         let mut wrong = wrong(outcome, world, failure, &apps);
         // The scheduler would quote the exit status of a simulated program.
         if let Some(Wrong::NotDone(why)) = &mut wrong {
@@ -216,7 +215,7 @@ impl Player<'_> {
     }
 
     /// The failure of the change's deployment. One that stays counts more than one that is undone.
-    fn setback(&self, change: &Change, world: &World) -> Option<Setback> {
+    fn failed_deployment(&self, change: &Change, world: &World) -> Option<FailedDeployment> {
         use tepui_services::Outcome::{Failed, Reverted};
         let mut leaders = world.groups.iter().filter_map(|group| group.leader(world));
         let services: &Services = leaders.find_map(|(_, one)| one.any_logic()?.downcast_ref())?;
@@ -227,11 +226,11 @@ impl Player<'_> {
             .group(&PathId::root())?
             .version;
         let ids = change.orders.after.values().map(|app| &app.id);
-        let setbacks = ids.filter_map(|id| services.app(id)?.setback);
-        let failures = setbacks
+        let failed_deployments = ids.filter_map(|id| services.app(id)?.failed_deployment);
+        let failures = failed_deployments
             .filter(|one| one.version > before && matches!(one.outcome, Failed | Reverted(_)));
         let worst = failures.max_by_key(|one| one.outcome == Failed)?;
-        Some(Setback::clone(&worst))
+        Some(FailedDeployment::clone(&worst))
     }
 }
 

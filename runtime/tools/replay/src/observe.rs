@@ -7,7 +7,9 @@ use tepui_core::master::leading::Notice;
 use tepui_core::master::{self, MasterNode};
 use tepui_core::model::TaskState;
 use tepui_explain::overview::Happening;
-use tepui_services::{ActionKind, Deployment, Event, Outcome, PathId, Services, Setback, Task};
+use tepui_services::{
+    ActionKind, Deployment, Event, FailedDeployment, Outcome, PathId, Services, Task,
+};
 
 /// The most happenings and the most counts that are kept.
 const KEPT_MAX: usize = 200_000;
@@ -54,7 +56,7 @@ impl Observed {
         let mut counts = BTreeMap::new();
         let mut visited = 0;
         for view in services.apps(&PathId::root()) {
-            let serving = view.tasks.values().filter(|task| task.is_serving());
+            let serving = view.tasks.values().filter(|task| task.is_ready());
             counts.insert(view.definition.app.id.clone(), serving.count() as u64);
             visited += 1 + view.tasks.len();
         }
@@ -142,7 +144,8 @@ pub fn of_services(services: Option<&Services>, event: &Event) -> Option<Happeni
         Event::DeploymentFailed(deployment, why) => {
             let name = name(services, deployment);
             let why = why.clone();
-            let own = setbacks(services, deployment).filter(|one| one.deployment == deployment.id);
+            let own = failed_deployments(services, deployment)
+                .filter(|one| one.deployment == deployment.id);
             let outcomes = Vec::from_iter(own.map(|one| one.outcome));
             let is_by_user =
                 |one: &Outcome| matches!(one, Outcome::Cancelled | Outcome::Superseded);
@@ -172,17 +175,17 @@ fn task_failed(task: &Task, message: String) -> Happening {
 }
 
 /// For each app of a deployment, its last deployment that did not succeed.
-fn setbacks(
+fn failed_deployments(
     services: Option<&Services>,
     deployment: &Deployment,
-) -> impl Iterator<Item = Arc<Setback>> {
+) -> impl Iterator<Item = Arc<FailedDeployment>> {
     let apps = deployment.apps.iter();
-    apps.filter_map(move |app| services?.app(&app.id)?.setback)
+    apps.filter_map(move |app| services?.app(&app.id)?.failed_deployment)
 }
 
 /// Such as `The rollback of /shop`.
 fn name(services: Option<&Services>, deployment: &Deployment) -> String {
-    let undoes = |one: Arc<Setback>| {
+    let undoes = |one: Arc<FailedDeployment>| {
         matches!(one.outcome, Outcome::Reverted(_))
             && one.successor.as_ref() == Some(&deployment.id)
     };
@@ -193,7 +196,7 @@ fn name(services: Option<&Services>, deployment: &Deployment) -> String {
             .flatten()
             .all(|action| action.kind == kind)
     };
-    let kind = if setbacks(services, deployment).any(undoes) {
+    let kind = if failed_deployments(services, deployment).any(undoes) {
         "rollback"
     } else if only(ActionKind::Scale) {
         "scaling"

@@ -285,16 +285,16 @@ impl Pacer for Bridge {
         self.pacing.to_string()
     }
 
-    fn reached(&self, world: &World, goal: &str) -> Result<(), String> {
+    fn missing(&self, world: &World, goal: &str) -> Option<String> {
         let Outside { name, .. } = &self.demands;
         let is_done = self.links.is_torn_down || world.node(self.node).left;
         if goal == "frameworks.subscribed" && !is_done {
             let Some(id) = self.links.subscribed().next() else {
-                return Err(format!("not subscribed: {name}"));
+                return Some(format!("not subscribed: {name}"));
             };
             let leading = leader(world).and_then(MasterNode::leading);
             if leading.and_then(|leading| leading.is_subscribed(id)) != Some(true) {
-                return Err(format!(
+                return Some(format!(
                     "{name} still reads a stream that no leader writes to: it must subscribe again \
                      when heartbeats are missing"
                 ));
@@ -304,14 +304,14 @@ impl Pacer for Bridge {
             && !is_done
             && let Some((task, state)) = self.links.outdated(world)
         {
-            return Err(format!(
+            return Some(format!(
                 "{name} was last told {} of {task}: it must acknowledge each update, and \
                  reconcile after each subscription",
                 state.name()
             ));
         }
         if goal != "tasks.all-running" {
-            return Ok(());
+            return None;
         }
         let tasks = &world.observer.tasks;
         let frameworks = self.links.frameworks.iter();
@@ -321,11 +321,11 @@ impl Pacer for Bridge {
             ("have finished", self.demands.finished, finished.sum()),
         ] {
             if let Some(demanded) = demanded.filter(|demanded| *demanded != found) {
-                return Err(format!(
+                return Some(format!(
                     "{name}: {found} of its tasks {what}, the scenario demands {demanded}"
                 ));
             }
         }
-        Ok(())
+        None
     }
 }

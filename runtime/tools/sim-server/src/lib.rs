@@ -92,6 +92,12 @@ impl fmt::Display for Pacing {
     }
 }
 
+/// The parser of `tepui sim serve`.
+#[must_use]
+pub fn command() -> clap::Command {
+    Arguments::command()
+}
+
 /// Runs `tepui sim serve ARGUMENTS`. Scenarios may also start the simulated `schedulers`.
 #[must_use]
 pub fn run(

@@ -15,7 +15,9 @@ use tepui_core::master::MasterNode;
 use tepui_master::http::leader::{Leader, LeaderView, to_leader};
 use tepui_master::http::scheduler::{SchedulerHttp, Streams, router};
 use tepui_master::peers::PeerGuard;
-use tepui_node::access::{Audit, Caller, Credential, Gate, Identifying, IdentityProvider, Known};
+use tepui_node::access::{
+    Audit, Caller, Credential, Gate, Identifying, Identity, IdentityProvider,
+};
 use tepui_node::driver::{Event, Handle};
 use tepui_node::http::body::Bodies;
 use tepui_node::http::browser::{Guard, Names};
@@ -50,7 +52,7 @@ impl IdentityProvider for NoPrincipals {
     }
 
     fn identify<'a>(&'a self, _: &'a Credential, _: Option<IpAddr>) -> Identifying<'a> {
-        Box::pin(async { Ok(Known::open()) })
+        Box::pin(async { Ok(Identity::open()) })
     }
 }
 
@@ -104,7 +106,9 @@ impl Port {
         let is_open = Arc::clone(&self.is_open);
         let admit = from_fn(move |mut request: Request, next: Next| {
             let is_open = is_open.load(Ordering::Relaxed);
-            request.extensions_mut().insert(Caller::of(Known::open()));
+            request
+                .extensions_mut()
+                .insert(Caller::of(Identity::open()));
             async move {
                 match is_open {
                     true => next.run(request).await,

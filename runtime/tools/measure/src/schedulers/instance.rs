@@ -99,7 +99,8 @@ impl Api {
             .map_err(|error| error.to_string())?;
         let (head, body) = client::Expect::Scheduler
             .send(&self.0, request)
-            .await?
+            .await
+            .map_err(|error| error.to_string())?
             .into_parts();
         let body = body.collect().await.map_err(|error| error.to_string())?;
         Ok((head.status, body.to_bytes()))

@@ -3,7 +3,7 @@
 use super::Directory;
 use std::time::Duration;
 use tepui_capacity::sample::{self, Cluster, agent_id, put};
-use tepui_capacity::{Capacity, Doubt, Outage, Verdict};
+use tepui_capacity::{Capacity, Outage, Uncertainty, Verdict};
 use tepui_core::model::Quota;
 use tepui_core::resources::{Resources, Scalar};
 use tepui_export::{AgentState, Export};
@@ -108,7 +108,7 @@ fn a_drain_of_the_canary_leaves_no_verdict() {
         .outage(&agents, Outage::Drain);
     assert!(matches!(
         preview,
-        Verdict::CannotTell(Doubt::OpenDeployment(_))
+        Verdict::CannotTell(Uncertainty::OpenDeployment(_))
     ));
 }
 
@@ -140,5 +140,5 @@ fn waiting_work_can_take_the_quota_that_a_drain_frees() {
     let preview = Capacity::of(&export)
         .unwrap()
         .outage(&[agent_id(0)], Outage::Loss);
-    assert_eq!(preview, Verdict::CannotTell(Doubt::HiddenLoad));
+    assert_eq!(preview, Verdict::CannotTell(Uncertainty::HiddenLoad));
 }

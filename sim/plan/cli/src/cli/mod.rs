@@ -27,6 +27,12 @@ use tepui_plan::input::Ask;
 /// The exit status for invalid flags or input.
 const EXIT_BAD: u8 = 1;
 
+/// The parser of `tepui plan`.
+#[must_use]
+pub fn command() -> clap::Command {
+    Arguments::command()
+}
+
 /// Runs `tepui plan ARGS`. `ask` requests a page of a master.
 #[must_use]
 pub fn run(arguments: impl IntoIterator<Item = OsString>, ask: Ask<'_>) -> ExitCode {

@@ -5,7 +5,7 @@ use crate::report::Headline;
 use crate::report::words::{count, first_of};
 use std::collections::BTreeMap;
 use std::process::ExitCode;
-use tepui_capacity::{Capacity, Cause, Doubt, Outage, STEPS_DEFAULT, Shortfall};
+use tepui_capacity::{Capacity, Cause, Outage, STEPS_DEFAULT, Shortfall, Uncertainty};
 use tepui_core::ids::AgentId;
 use tepui_export::Gap;
 use tepui_plan::PlanError;
@@ -24,7 +24,7 @@ struct OwnApps {
     worst: Option<(String, Vec<Shortfall>)>,
     failed: usize,
     /// The first loss without a verdict.
-    doubt: Option<(String, Doubt)>,
+    doubt: Option<(String, Uncertainty)>,
     /// Such as `any one host`.
     name: String,
     /// Whether no other framework has tasks, so that the simulation adds nothing.
@@ -133,7 +133,8 @@ impl OwnApps {
                 return Ok(Some(own));
             }
             if capacity.is_spent() {
-                own.doubt.get_or_insert((own.name.clone(), Doubt::TooLarge));
+                own.doubt
+                    .get_or_insert((own.name.clone(), Uncertainty::TooLarge));
                 return Ok(Some(own));
             }
         }
@@ -185,7 +186,7 @@ impl OwnApps {
     /// Whether a loss has no verdict for another reason than a sample that the user has asked for.
     fn is_in_doubt(&self, wants_sample: bool) -> bool {
         match &self.doubt {
-            Some((_, Doubt::TooLarge)) => !wants_sample,
+            Some((_, Uncertainty::TooLarge)) => !wants_sample,
             Some(_) => true,
             None => false,
         }
