@@ -7,7 +7,7 @@ use crate::support::{binary, until};
 use serde_json::json;
 use tepui_testkit::systemd::{Layout, SystemdHost};
 
-const GUIDE: &str = include_str!("../../docs/hosts.md");
+const GUIDE: &str = include_str!("../../docs/cluster/manual-setup.md");
 
 /// Fields are dropped in this order.
 struct Service {

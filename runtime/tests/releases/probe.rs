@@ -158,6 +158,11 @@ fn attempt(nodes: &mut Nodes, probe: &Probe) -> Result<Facts, String> {
         "values" => facts::values("", &answer.json, &mut found),
         "names" => found = facts::names(text),
         "words" => found.extend(text.split_whitespace().map(str::to_owned)),
+        "help" if line == "tepui --help" => {
+            // Only this lists all commands. Releases up to 0.2.0 list them all, and ignore `--all`.
+            let full = execute(nodes, "tepui --help --all");
+            add_help(nodes, "tepui", &full.text, &mut found);
+        }
         "help" => add_help(nodes, line.trim_end_matches(" --help"), text, &mut found),
         _ => panic!("{mode} is not a mode: {}", probe.line),
     }

@@ -15,7 +15,7 @@ const PATH: &str = "/api/v1/executor";
 const HEAD: &str = "\
 # The executor API of agents
 
-A secure cluster also [checks the rights](rights.md#at-an-agent) of each caller.
+A secure cluster also [checks the permissions](permissions.md#at-an-agent) of each caller.
 
 `POST /api/v1/executor` (also below `/slave(1)`), in JSON and protobuf. Made by the test \
 `agent_outcomes`,\nwhich goes through all of it once in each codec against real processes and \

@@ -16,7 +16,7 @@ pub const PATH: &str = "/api/v1";
 const HEAD: &str = "\
 # The operator API of agents
 
-A secure cluster also [checks the rights](rights.md#at-an-agent) of each caller.
+A secure cluster also [checks the permissions](permissions.md#at-an-agent) of each caller.
 
 `POST /api/v1` (also `/api/v1/operator`, and both below `/slave(1)`), in JSON and protobuf. Made \
 by the test\n`agent_outcomes`, which goes through all of it once in each codec against real \

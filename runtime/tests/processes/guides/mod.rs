@@ -1,6 +1,6 @@
 //! Runs the guides as their readers do.
 //!
-//! In `docs/tutorial.md`, each `sh` block is a script. All of them run in order, in one directory.
+//! In a tutorial, each `sh` block is a script. All of them run in order, in one directory.
 //! - A script that begins with [`STAYS`] keeps running beside those after it.
 //! - A `text` block directly below a script shows its output. The test repeats the script until it
 //!   succeeds and its output has the same words, because a reader who looks too early looks again.
@@ -11,44 +11,14 @@ mod recipes;
 
 use crate::support::needs::available;
 use crate::support::{Directory, Running, tepui, until};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, OpenOptions};
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-const TUTORIAL: &str = include_str!("../../../docs/tutorial.md");
-
-/// All guides with commands that must exist.
-const GUIDES: [&str; 27] = [
-    TUTORIAL,
-    include_str!("../../../docs/coming-from-mesos.md"),
-    include_str!("../../../docs/containers.md"),
-    include_str!("../../../docs/docker-engine.md"),
-    include_str!("../../../docs/frameworks.md"),
-    include_str!("../../../docs/jobs.md"),
-    include_str!("../../../docs/keys.md"),
-    include_str!("../../../docs/libprocess.md"),
-    include_str!("../../../docs/limits.md"),
-    include_str!("../../../docs/rights.md"),
-    include_str!("../../../docs/secrets.md"),
-    include_str!("../../../docs/security.md"),
-    include_str!("../../../docs/output.md"),
-    include_str!("../../../docs/masters.md"),
-    include_str!("../../../docs/services.md"),
-    include_str!("../../../docs/operating.md"),
-    include_str!("../../../docs/site.md"),
-    include_str!("../../../docs/rollouts.md"),
-    include_str!("../../../docs/scaling.md"),
-    include_str!("../../../docs/volumes.md"),
-    include_str!("../../../docs/moves.md"),
-    include_str!("../../../docs/pods.md"),
-    include_str!("../../../docs/troubleshooting.md"),
-    include_str!("../../../docs/production.md"),
-    include_str!("../../../deploy/README.md"),
-    include_str!("../../../README.md"),
-    include_str!("../../../../README.md"),
-];
+const FIRST_APP: &str = include_str!("../../../docs/tutorials/first-app.md");
+const THREE_HOSTS: &str = include_str!("../../../docs/tutorials/three-hosts.md");
 
 const STAYS: &str = "# In a terminal of its own:\n";
 
@@ -57,12 +27,32 @@ const SERVER_PORT: u16 = 31_000;
 const SERVER_PORTS: u16 = 500;
 
 #[test]
-fn the_tutorial_runs_as_it_is_written() {
-    if !available(&["python3", "curl", "ss"]) {
+fn the_tutorial_of_the_first_app_runs_as_it_is_written() {
+    if !available(&["python3", "curl"]) {
         return;
     }
+    // This is what `cargo start` runs, on an address of its own.
+    let start = format!(
+        "```sh\n{STAYS}exec tepui local --examples --ip 127.0.0.1\n```\n\
+         ```text\nready Web UI\n```\n\
+         ```sh\ntepui context add local 127.0.0.1:5050\n```\n\
+         ```sh\ntepui logs /examples/hello\n```\n```text\nHello from Tepui\n```\n\
+         ```sh\ntepui logs example-report\n```\n```text\nReport of\n```\n"
+    );
+    follow(&format!("{start}{FIRST_APP}"));
+}
+
+#[test]
+fn the_tutorial_of_three_hosts_runs_as_it_is_written() {
+    if available(&["python3", "curl", "ss"]) {
+        follow(THREE_HOSTS);
+    }
+}
+
+/// Runs the scripts of a tutorial, and compares their output.
+fn follow(tutorial: &str) {
     let directory = Directory::new();
-    let guide = with_own_addresses(TUTORIAL);
+    let guide = with_own_addresses(tutorial);
 
     let mut running = Vec::new();
     for (place, (script, expected)) in scripts(&guide).into_iter().enumerate() {
@@ -90,10 +80,31 @@ fn the_tutorial_runs_as_it_is_written() {
     }
 }
 
+/// Adds the text of each page in `directory` and below it. The reference of commands is left out,
+/// because it is generated from the flags.
+fn read_pages(directory: &Path, pages: &mut Vec<String>) {
+    for entry in fs::read_dir(directory).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            read_pages(&path, pages);
+        } else if path.extension().is_some_and(|ending| ending == "md")
+            && !path.ends_with("reference/commands.md")
+        {
+            pages.push(fs::read_to_string(path).unwrap());
+        }
+    }
+}
+
 #[test]
 fn commands_and_flags_in_the_guides_exist() {
-    let mut checked = BTreeSet::new();
-    for line in GUIDES.into_iter().flat_map(commands) {
+    let mut pages = vec![String::from(include_str!("../../../../README.md"))];
+    read_pages(
+        &Path::new(env!("CARGO_MANIFEST_DIR")).join("docs"),
+        &mut pages,
+    );
+    let mut helps = BTreeMap::new();
+    let mut problems = Vec::new();
+    for line in pages.iter().flat_map(|page| commands(page)) {
         let words = line.split_whitespace().skip(1);
         // What follows belongs to another program.
         let words: Vec<&str> = words
@@ -106,17 +117,27 @@ fn commands_and_flags_in_the_guides_exist() {
             .take_while(|w| is_name(w) && !is_flag(w))
             .copied()
             .collect();
-        let help = tepui().args(&names).arg("--help").output().unwrap();
-        assert!(help.status.success(), "{line}\n{help:?}");
-        let help = String::from_utf8(help.stdout).unwrap();
+        if names.first() == Some(&"help") {
+            continue;
+        }
+        let help = helps
+            .entry(names.join(" "))
+            .or_insert_with(|| tepui().args(&names).arg("--help").output().unwrap());
+        if !help.status.success() {
+            problems.push(format!("{line}: there is no such command"));
+            continue;
+        }
+        let help = String::from_utf8_lossy(&help.stdout);
         for flag in words.iter().filter(is_flag) {
             let end = flag.find(|c: char| !c.is_ascii_alphanumeric() && !"-_".contains(c));
             let flag = &flag[..end.unwrap_or(flag.len())];
-            assert!(help.contains(flag), "{line}\nhas no {flag}:\n{help}");
+            if !help.contains(flag) {
+                problems.push(format!("{line}: there is no flag {flag}"));
+            }
         }
-        checked.insert(names.join(" "));
     }
-    assert!(checked.len() > 20, "{checked:?}");
+    assert!(problems.is_empty(), "{}", problems.join("\n"));
+    assert!(helps.len() > 20, "{:?}", helps.keys());
 }
 
 /// Runs a script of a guide, with its output in `log`.

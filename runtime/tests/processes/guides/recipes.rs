@@ -93,7 +93,10 @@ fn compose_and_the_example_for_the_image_keep_volumes_as_init_does() {
     let settings = init(&directory.path().join("node"));
     for (file, start) in [
         ("image/compose.yaml", "    command: service "),
-        ("README.md", "docker run --network=host IMAGE service "),
+        (
+            "../docs/cluster/install.md",
+            "docker run --network=host IMAGE service ",
+        ),
     ] {
         let text = read(file);
         let line = text.lines().find(|line| line.starts_with(start)).unwrap();

@@ -1,4 +1,4 @@
-//! The drills of `docs/masters.md`, command by command.
+//! The drills of `docs/cluster/masters.md` and `docs/cluster/backups.md`, command by command.
 
 use crate::masters::cluster::{Masters, has_weight, text};
 use crate::support::{tepui, until};

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 pub const HEAD: &str = "\
 # The operator API of masters
 
-A secure cluster also [checks the rights](rights.md#at-a-master) of each caller.
+A secure cluster also [checks the permissions](permissions.md#at-a-master) of each caller.
 
 `POST /api/v1` (also `/api/v1/operator`, and both below `/master`), in JSON and protobuf. Made by \
 the test\n`operator_api`, which goes through all of it once in each codec against real processes \

@@ -109,6 +109,15 @@ fn the_help_has_groups_and_flags_have_both_spellings() {
         ["local", "init", "join", "run", "status", "logs", "why"],
         "{help}"
     );
+    let all = String::from_utf8(run("help --all").stdout).unwrap();
+    assert!(
+        help.contains("`tepui help --all`") && !help.contains("rescind"),
+        "{help}"
+    );
+    assert!(
+        all.contains("\n  rescind ") && all.contains("Exit codes:"),
+        "{all}"
+    );
     for line in [
         "agent --work-dir x --help",
         "drain --dry_run --help",

@@ -25,7 +25,7 @@ use tepui_mesos::media::Codec;
 const HEAD: &str = "\
 # The scheduler API of masters
 
-A secure cluster also [checks the rights](rights.md#frameworks) of each caller.
+A secure cluster also [checks the permissions](permissions.md#frameworks) of each caller.
 
 `POST /api/v1/scheduler` (also below `/master`), in JSON and protobuf. Made by the test
 `scheduler_outcomes`, which goes through all of it once in each codec against a real master and a
