@@ -80,7 +80,8 @@ pub fn run(
     let plan = tepui_sim::scenario::parse("case", &scenario.to_string())
         .and_then(|scenario| Plan::new("case", scenario, schedulers))
         .map_err(|bad| bad.to_string())?;
-    let (outcome, world) = tepui_sim::explain::outcome_and_world(&plan, seed)?;
+    let (outcome, world) =
+        tepui_sim::explain::outcome_and_world(&plan, seed).map_err(|panic| panic.message)?;
     if ![Verdict::Passed, Verdict::Expectation, Verdict::Liveness].contains(&outcome.verdict) {
         return Err(format!("{:?}", outcome.violations.first()));
     }

@@ -38,13 +38,15 @@ pub(crate) fn read(plan: &Plan, step: Option<&Deploy>) -> Result<Vec<Definition>
     };
     let directory = Path::new(&plan.file).parent().unwrap_or(Path::new(""));
     let mut all = Vec::new();
-    for source in tepui_definitions::collect(directory, files, inline)? {
+    let sources =
+        tepui_definitions::collect(directory, files, inline).map_err(|error| error.to_string())?;
+    for source in sources {
         let given = &source.json;
         let named = |what: &str| format!("{}: {what}", source.origin);
         if given.get("apps").or(given.get("groups")).is_some() {
             return Err(named("a group: list its apps one by one"));
         }
-        for app in tepui_definitions::apps(given)? {
+        for app in tepui_definitions::apps(given).map_err(|error| error.to_string())? {
             let mut lists = [behave, &entry.behave].into_iter();
             let how = lists.find_map(|list| tepui_definitions::behaviour(list, app.id.as_str()));
             let script = app.cmd.as_deref().and_then(|line| Script::parse(line).ok());

@@ -29,7 +29,7 @@ const PHRASES: [(&str, &str, &str); 24] = [
     ("framework ", " is connected again", "framework-failed-over"),
     ("framework ", " ended: ", "framework-removed"),
     ("subscribed as ", "", "subscribed"),
-    ("all that was wanted is there", "", "settled"),
+    ("all requested work is running or done", "", "settled"),
     ("leads in term ", "", "instance-leads"),
     ("term ", " has ended: ", "instance-demoted"),
     ("job ", " starts", "job-over"),

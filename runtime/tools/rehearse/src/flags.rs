@@ -142,8 +142,11 @@ fn named_count(text: &str) -> Result<(String, u32), String> {
 }
 
 fn time(text: &str) -> Result<Duration, String> {
-    let time = Some(parse_duration(text)?).filter(|time| *time <= TIME_MAX);
-    time.ok_or_else(|| "a rehearsal covers at most 24 hours".into())
+    let time = parse_duration(text).map_err(|error| error.to_string())?;
+    if time > TIME_MAX {
+        return Err("a rehearsal covers at most 24 hours".into());
+    }
+    Ok(time)
 }
 
 fn times(text: &str) -> Result<[Duration; 2], String> {

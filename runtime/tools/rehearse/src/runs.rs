@@ -107,7 +107,7 @@ impl Player<'_> {
             Ok((outcome, world)) => self.judge(change, &outcome, &world),
             Err(panic) => Played {
                 seed,
-                wrong: Some(Wrong::Broken(panic)),
+                wrong: Some(Wrong::Broken(panic.message)),
                 ..Played::default()
             },
         }

@@ -75,7 +75,10 @@ impl Source {
 }
 
 async fn get(expect: &Expect, address: &str, path: &str) -> Result<Vec<u8>, String> {
-    let answer = expect.get(address, path).await?;
+    let answer = expect
+        .get(address, path)
+        .await
+        .map_err(|error| error.to_string())?;
     match answer.status.as_u16() {
         200 => Ok(answer.body.to_vec()),
         401 | 403 => Err(String::from(

@@ -138,6 +138,7 @@ fn serve(
     watch_interrupts(Arc::clone(&interrupted));
     let bridge = Box::new(Bridge::new(port, pacing, demands, interrupted));
     let seed = arguments.seed.or(plan.scenario.seed).unwrap_or(1);
-    let verdict = run_one(&plan, seed, &arguments.show, Some(bridge))?;
+    let verdict =
+        run_one(&plan, seed, &arguments.show, Some(bridge)).map_err(|error| error.to_string())?;
     Ok(exit_code(verdict).into())
 }

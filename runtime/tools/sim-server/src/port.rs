@@ -74,7 +74,9 @@ impl Port {
         let failed = |error| format!("cannot serve: {error}");
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(failed)?;
-        let listener = runtime.block_on(async { listen(ip, port) })?;
+        let listener = runtime
+            .block_on(async { listen(ip, port) })
+            .map_err(|error| error.to_string())?;
         let (node, requests) = Handle::queue();
         let port = Port {
             address: listener.local_addr().map_err(failed)?,

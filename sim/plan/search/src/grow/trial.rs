@@ -111,9 +111,11 @@ impl<'a> Trial<'a> {
     ) -> Trial<'a> {
         let cluster = site.snapshot(&question, tasks);
         let new = &tasks[site.placed.len()..];
-        let movable = (how.moves > 0)
-            .then(|| movable(question.snapshot))
-            .unwrap_or_default();
+        let movable = if how.moves > 0 {
+            movable(question.snapshot)
+        } else {
+            Vec::new()
+        };
         let rules = cluster.rules();
         let headroom = question
             .headroom
