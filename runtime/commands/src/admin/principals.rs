@@ -209,7 +209,7 @@ impl Flags {
                 dry_run,
             }) => {
                 let files = MesosFiles::read(credentials.as_deref(), acls.as_deref())
-                    .map_err(|why| Failure::usage(plain(&why)))?;
+                    .map_err(|why| Failure::usage(plain(&why.to_string())))?;
                 self.import(session, &files, all, *dry_run)
             }
         }

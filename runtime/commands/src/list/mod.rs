@@ -3,7 +3,8 @@
 mod flags;
 mod watch;
 
-pub use flags::{Format, Listing, Output, Terms, span, term};
+pub(crate) use flags::span;
+pub use flags::{Format, Listing, Output, Terms, term};
 
 use crate::changes::Changes;
 use crate::failure::Failure;

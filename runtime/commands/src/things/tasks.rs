@@ -213,7 +213,7 @@ pub fn one(
     if let Some(task) = newest(session, &rows, total)? {
         return Ok(task);
     }
-    Err(ambiguous(session, name, (&rows, total)))
+    Err(ambiguous(session, name, &rows, total))
 }
 
 /// Resolves the running task to change, by its full id, name or app. A framework distinguishes
@@ -240,7 +240,7 @@ pub fn exactly_one(
     };
     match (found, framework, name.split_once('/')) {
         (Lookup::One(task), ..) => Ok(task),
-        (Lookup::Several(rows, total), ..) => Err(ambiguous(session, name, (&rows, total))),
+        (Lookup::Several(rows, total), ..) => Err(ambiguous(session, name, &rows, total)),
         (Lookup::Nothing, None, Some((framework, task))) => {
             exactly_one(session, task, Some(framework))
         }
@@ -248,9 +248,9 @@ pub fn exactly_one(
     }
 }
 
-fn ambiguous(session: &Session<'_, '_>, name: &str, found: (&[TaskRow], usize)) -> Failure {
-    let mut failure = several(FINDER, name, found, session.now());
-    if has_one_id(found.0) {
+fn ambiguous(session: &Session<'_, '_>, name: &str, rows: &[TaskRow], total: usize) -> Failure {
+    let mut failure = several(FINDER, name, rows, total, session.now());
+    if has_one_id(rows) {
         failure.message += "\nChoose one with --framework ID.";
     }
     failure

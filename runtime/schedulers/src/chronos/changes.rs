@@ -158,7 +158,8 @@ async fn number<T: TryFrom<i64> + Send + 'static>(
     field: &'static str,
 ) -> Result<T, Refusal> {
     aside(body.len(), move || {
-        Ok(read::whole_number(&parse(&body)?, field)?)
+        let number = read::whole_number(&parse(&body)?, field);
+        number.map_err(|error| Refusal::from(error.to_string()))
     })
     .await
 }

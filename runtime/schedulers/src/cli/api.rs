@@ -164,7 +164,7 @@ pub(super) async fn accept(listener: tokio::net::TcpListener, served: Served) {
     loop {
         // Leave further clients in the kernel's queue, so that a burst is slow but loses no
         // request.
-        while !served.connections.has_place(IDLE_MIN) {
+        while !served.connections.has_capacity(IDLE_MIN) {
             tokio::time::sleep(PLACE_PAUSE).await;
         }
         match listener.accept().await {

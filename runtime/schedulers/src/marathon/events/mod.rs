@@ -9,7 +9,7 @@ mod mailbox;
 mod stream;
 mod translate;
 
-pub use callback::address;
+pub(crate) use callback::address;
 pub use hub::Hub;
 pub use stream::open;
 

@@ -249,8 +249,8 @@ pub async fn versions(call: &Call, id: &str) -> Answer {
         json.values("versions", versions);
         if let Some(history) = history {
             json.object("tepui", |json| {
-                let never_served = history.never_served.into_iter().map(Timestamp::from);
-                json.values("neverServed", never_served);
+                let never_ready = history.never_ready.into_iter().map(Timestamp::from);
+                json.values("neverServed", never_ready);
                 json.put("rollbackTo", history.rollback_to.map(Timestamp::from));
             });
         }

@@ -206,7 +206,7 @@ impl Call {
             Change::ScaleGroup(id, _) | Change::RevertGroup(id, _) | Change::DeleteGroup(id) => {
                 self.require_group(action, id)
             }
-            Change::Rollback(id) | Change::Return(id) => self.check_deployment(id).await,
+            Change::Rollback(id) | Change::AutoRevert(id) => self.check_deployment(id).await,
             Change::Attach { volumes, replace } => {
                 (volumes.iter().chain(replace)).try_for_each(|key| self.require_volume(key))
             }

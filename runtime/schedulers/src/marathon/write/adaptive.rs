@@ -2,7 +2,9 @@
 
 use super::{Number, Object, Timestamp};
 use std::time::Duration;
-use tepui_services::{AppView, DeploymentId, LoadView, Outcome, Phase, RolloutView, Setback};
+use tepui_services::{
+    AppView, DeploymentId, FailedDeployment, LoadView, Outcome, Phase, RolloutView,
+};
 
 /// The keys in an app's `tepui`.
 pub fn status(
@@ -14,8 +16,8 @@ pub fn status(
     if let Some(rollout) = rollout {
         json.object("rollout", |json| progress(json, rollout));
     }
-    if let Some(last) = &view.setback {
-        json.object("setback", |json| setback(json, view, last));
+    if let Some(last) = &view.failed_deployment {
+        json.object("setback", |json| failed_deployment(json, view, last));
     }
     let Some(load) = load else { return };
     let cpus = view.definition.app.cpus.milli() as f64;
@@ -37,17 +39,17 @@ fn progress(json: &mut Object<'_>, view: &RolloutView) {
         Phase::AwaitingPromotion => "awaitingPromotion",
         Phase::Paused => "paused",
         Phase::Rolling => "rolling",
-        Phase::Returning => "returning",
+        Phase::RollingBack => "returning",
     };
     let seconds = |time: Duration| Number(time.as_secs_f64().ceil());
     json.put("phase", phase);
     json.put("canaries", view.canaries);
-    json.put("canariesServing", view.canaries_serving);
+    json.put("canariesServing", view.canaries_ready);
     json.put("secondsLeft", view.time_left.map(seconds));
     json.put("promotesInSeconds", view.promotes_in.map(seconds));
 }
 
-fn setback(json: &mut Object<'_>, view: &AppView, last: &Setback) {
+fn failed_deployment(json: &mut Object<'_>, view: &AppView, last: &FailedDeployment) {
     let (outcome, to) = match last.outcome {
         Outcome::Failed => ("failed", None),
         Outcome::Reverted(to) => ("reverted", Some(Timestamp::from(to))),
@@ -71,7 +73,7 @@ fn setback(json: &mut Object<'_>, view: &AppView, last: &Setback) {
 /// Whether the app's last deployment failed and the app is unchanged since, or a secret that caused
 /// a failure has not been corrected.
 pub fn has_failed_deployment(view: &AppView) -> bool {
-    let is_open = view.setback.iter().any(|last| {
+    let is_open = view.failed_deployment.iter().any(|last| {
         let has_failed = matches!(last.outcome, Outcome::Failed | Outcome::Reverted(_));
         has_failed && last.is_current(view.definition.version)
     });

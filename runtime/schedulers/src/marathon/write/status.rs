@@ -193,7 +193,7 @@ impl Context {
         let current = view.tasks.values().filter(|task| !task.is_outdated);
         json.put(
             "serving",
-            current.clone().filter(|task| task.is_serving()).count(),
+            current.clone().filter(|task| task.is_ready()).count(),
         );
         json.put("outdated", view.tasks.len() - current.count());
         let (rollout, load) = self.adaptive.get(&app.id).unwrap_or(&(None, None));
@@ -258,10 +258,10 @@ impl Context {
 /// Whether the app has fewer ready instances than it should.
 fn is_short(view: &AppView) -> bool {
     let app = &view.definition.app;
-    let serving = view.tasks.values().filter(|task| task.is_serving()).count();
+    let ready = view.tasks.values().filter(|task| task.is_ready()).count();
     match app.every_agent {
-        true => serving < view.tasks.len(),
-        false => serving < view.instances as usize,
+        true => ready < view.tasks.len(),
+        false => ready < view.instances as usize,
     }
 }
 

@@ -113,7 +113,7 @@ fn health(json: &mut Object<'_>, task: &Task, health: &Health) {
 
 fn additions(json: &mut Object<'_>, task: &Task) {
     json.put("outdated", task.is_outdated);
-    json.put("ready", task.is_ready);
+    json.put("ready", task.passed_readiness_check);
     json.put("healthy", task.is_healthy());
     let cause = task.kill.map(|cause| match cause {
         KillCause::Requested => "requested",
