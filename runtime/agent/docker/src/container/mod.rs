@@ -147,7 +147,7 @@ impl Container {
         let docker = docker.ok_or(InvalidTask::NoDockerInfo)?;
         let name = name_of(task.container_id).map_err(InvalidTask::ContainerId)?;
         let image = full_image_name(docker.image.as_deref().unwrap_or_default())
-            .map_err(InvalidTask::Image)?;
+            .map_err(|error| InvalidTask::Image(error.to_string()))?;
         let privileged = docker.privileged == Some(true);
         if privileged && !rules.privileged {
             return Err(InvalidTask::Privileged);

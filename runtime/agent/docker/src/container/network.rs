@@ -9,7 +9,7 @@ use tepui_mesos::v1::container_info::docker_info::{Network, PortMapping};
 
 pub(super) fn apply(task: &Task<'_>, docker: &DockerInfo, draft: &mut Draft) -> Result<(), String> {
     let network = network(task, docker)?;
-    check_network(&network, !docker.port_mappings.is_empty())?;
+    check_network(&network, !docker.port_mappings.is_empty()).map_err(|error| error.to_string())?;
     if let Some(hostname) = &task.container.hostname {
         if network == "host" {
             return Err(String::from(

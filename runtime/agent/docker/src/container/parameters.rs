@@ -18,7 +18,8 @@ pub(super) fn apply(parameters: &[v1::Parameter], draft: &mut Draft) -> Result<(
             }
             has_network = true;
         }
-        apply_one(Parameter::parse(key, value, draft.processes_max)?, draft);
+        let parsed = Parameter::parse(key, value, draft.processes_max);
+        apply_one(parsed.map_err(|error| error.to_string())?, draft);
     }
     Ok(())
 }
