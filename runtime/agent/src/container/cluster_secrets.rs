@@ -136,12 +136,14 @@ impl Containers {
     }
 
     async fn fetch_secrets(&self, wanted: &Fetch) -> Result<Values, String> {
-        let body = serde_json::to_vec(wanted).expect("it has no maps");
+        let body = serde_json::to_vec(wanted).expect("the request serializes to JSON");
         let end = Instant::now() + TIMEOUT;
         loop {
             // The agent itself looks for the next leader.
             let answer = match self.settings().masters.called() {
-                Some(master) => cluster::post(&master, FETCH, &body).await,
+                Some(master) => cluster::post(&master, FETCH, &body)
+                    .await
+                    .map_err(|error| error.to_string()),
                 None => Err(String::from("no master was found")),
             };
             let why = match answer {
