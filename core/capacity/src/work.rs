@@ -266,7 +266,7 @@ impl Work {
         match reliability {
             Reliability::Works => {}
             Reliability::Mixed => {
-                self.uncertainty_if_fits = Some(Uncertainty::Failures(self.name.clone()))
+                self.uncertainty_if_fits = Some(Uncertainty::Failures(self.name.clone()));
             }
             Reliability::Fails => {
                 self.keeps_failing = true;

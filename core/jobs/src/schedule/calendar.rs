@@ -291,9 +291,9 @@ impl Calendar {
         while low < high {
             let middle = low + (high - low) / 2;
             if is_before(middle) {
-                low = middle + 1
+                low = middle + 1;
             } else {
-                high = middle
+                high = middle;
             }
         }
         low

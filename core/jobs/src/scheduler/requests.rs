@@ -236,9 +236,9 @@ impl Jobs {
                     .cloned()
                     .collect();
                 if others.is_empty() {
-                    edit.inherit(&status)
+                    edit.inherit(&status);
                 } else {
-                    edit.set_trigger(Trigger::Parents(others))
+                    edit.set_trigger(Trigger::Parents(others));
                 }
             });
         }

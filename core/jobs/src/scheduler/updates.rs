@@ -133,9 +133,9 @@ impl Jobs {
             self.edit(name, step, |_| ());
         }
         if state.is_over() {
-            self.leftovers.remove_task(task_id, step)
+            self.leftovers.remove_task(task_id, step);
         } else {
-            self.abandon(task_id, agent_id, state != TaskState::Unreachable, step)
+            self.abandon(task_id, agent_id, state != TaskState::Unreachable, step);
         }
         if let Some(name) = &name {
             self.edit(name, step, |_| ());

@@ -118,8 +118,14 @@ impl<'a> Draft<'a> {
         self.replace_foreign_roles(&mut app, &role);
         let before = self.catalog.app(&app.id).map(|before| &*before.app);
         let stored = before.map_or(&[][..], |before| &before.constraints);
-        let new = app.constraints.iter().filter(|one| !stored.contains(one));
-        let of_disks = app.disk_constraints.iter().map(|(_, one)| one);
+        let new = app
+            .constraints
+            .iter()
+            .filter(|constraint| !stored.contains(constraint));
+        let of_disks = app
+            .disk_constraints
+            .iter()
+            .map(|(_, constraint)| constraint);
         let cost: usize = new.chain(of_disks).map(Constraint::cost).sum();
         self.pattern_bytes += cost;
         if cost > 0 && self.pattern_bytes > PATTERN_BYTES_MAX {
@@ -154,6 +160,8 @@ impl<'a> Draft<'a> {
         }
     }
 
+    /// Adds one app's change to the draft. Fails if the app's existence contradicts `mode`; other
+    /// problems are collected under the JSON path `place`.
     pub fn change_app(
         &mut self,
         id: &PathId,
@@ -265,6 +273,7 @@ impl<'a> Draft<'a> {
         }
     }
 
+    /// Adds a group's update to the draft. Fails if the group's existence contradicts `mode`.
     pub fn change_group(&mut self, group: &GroupUpdate, mode: Mode) -> Result<(), Error> {
         let id = &group.id;
         // The root always exists, so it counts as new while it is empty.
@@ -359,6 +368,7 @@ impl<'a> Draft<'a> {
         }
     }
 
+    /// Adds the changes that restore a group, with all its members, to an earlier version.
     pub fn revert_group(&mut self, id: &PathId, version: Version) -> Result<(), Error> {
         let earlier = self.catalog.group_at(id, version)?;
         let update = self.recall_group(&earlier);

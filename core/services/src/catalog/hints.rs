@@ -17,7 +17,7 @@ impl Draft<'_> {
     /// Replaces `acceptedResourceRoles` by `*` if the scheduler can use none of them, because the
     /// app could never start. Marathon 1.9 does the same.
     pub(super) fn replace_foreign_roles(&mut self, app: &mut App, role: &Role) {
-        let is_foreign = |one: &Role| !one.is_any() && !one.covers(role);
+        let is_foreign = |accepted: &Role| !accepted.is_any() && !accepted.covers(role);
         let Some(first) = app.accepted_roles.first() else {
             return;
         };
@@ -32,6 +32,7 @@ impl Draft<'_> {
         }
     }
 
+    /// Returns all hints for the draft, up to [`HINTS_MAX`].
     pub(super) fn take_hints(&mut self) -> Vec<Hint> {
         let hints = core::mem::take(&mut self.hints)
             .into_iter()
@@ -57,9 +58,9 @@ impl Draft<'_> {
         apps.chain(groups).flat_map(move |(id, needed)| {
             let unknown = needed
                 .iter()
-                .filter(|one| !self.has_app(one) && !self.has_group(one));
-            unknown.map(move |one| {
-                format!("{id}: its dependency {one} does not exist, so it does not wait for that.")
+                .filter(|dependency| !self.has_app(dependency) && !self.has_group(dependency));
+            unknown.map(move |dependency| {
+                format!("{id}: its dependency {dependency} does not exist, so it does not wait for that.")
             })
         })
     }
@@ -105,6 +106,8 @@ impl Draft<'_> {
     }
 }
 
+/// Builds the hint that `app` has the same service port as `owner`, with a variant for callers who
+/// may not see `owner`.
 fn shared_port(app: &PathId, owner: &PathId, port: u16) -> Hint {
     let text = |owner: &str| {
         format!(
@@ -132,7 +135,10 @@ fn mounts_beside_volumes(app: &App) -> Vec<String> {
         let first = from.split('/').find(|part| *part != ".");
         !from.starts_with('/') && persistent.iter().all(|(name, _)| Some(&**name) != first)
     };
-    let volumes = app.container.iter().flat_map(|one| &one.volumes);
+    let volumes = app
+        .container
+        .iter()
+        .flat_map(|container| &container.volumes);
     let hints = volumes.filter_map(|volume| match &volume.source {
         VolumeSource::Host(from) if is_beside(from) => Some(format!(
             "{}: the hostPath {from} names none of its persistent volumes, so what is written to \

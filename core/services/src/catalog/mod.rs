@@ -77,6 +77,7 @@ impl Revision {
 }
 
 impl Catalog {
+    /// Loads the apps, groups and revisions, and restores their references in the archive.
     pub fn restore(config: &Config, entries: &Entries) -> Result<Catalog, DecodeError> {
         let mut catalog = Catalog {
             apps: BTreeMap::new(),

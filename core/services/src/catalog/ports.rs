@@ -24,6 +24,7 @@ impl ServicePorts {
         }
     }
 
+    /// Marks the app's service ports as used.
     pub fn add(&mut self, app: &App) {
         for port in app.service_ports() {
             *self.used.entry(port).or_default() += 1;
@@ -31,6 +32,7 @@ impl ServicePorts {
         }
     }
 
+    /// Releases the app's service ports. A port becomes free when no app uses it any more.
     pub fn remove(&mut self, app: &App) {
         for port in app.service_ports() {
             let count = self.used.entry(port).or_insert(1);
@@ -52,7 +54,8 @@ impl ServicePorts {
             current.map_or_else(Vec::new, |c| c.app.service_ports().collect());
         let previous: Vec<u16> = earlier.app.service_ports().collect();
         let is_successor = |port: &u16| {
-            current.is_some_and(|one| one.assigned_ports.contains(port)) && !previous.contains(port)
+            current.is_some_and(|definition| definition.assigned_ports.contains(port))
+                && !previous.contains(port)
         };
         let mut app = App::clone(&earlier.app);
         for (index, port) in app.ports.iter_mut().enumerate() {

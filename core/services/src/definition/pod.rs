@@ -180,7 +180,10 @@ impl Pod {
     /// are skipped.
     fn mounts_of(&self, index: usize) -> impl Iterator<Item = (&PodMount, &PodVolumeSource)> {
         self.containers[index].mounts.iter().filter_map(|mount| {
-            let volume = self.volumes.iter().find(|one| one.name == mount.volume)?;
+            let volume = self
+                .volumes
+                .iter()
+                .find(|volume| volume.name == mount.volume)?;
             Some((mount, &volume.source))
         })
     }
@@ -225,6 +228,7 @@ impl App {
         names
     }
 
+    /// Normalises the containers of a pod, and sets the app's resources to the pod's totals.
     pub(super) fn normalise_pod(&mut self) {
         let Some(pod) = &mut self.pod else { return };
         for own in &mut pod.containers {

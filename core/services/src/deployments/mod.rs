@@ -256,9 +256,9 @@ impl Deployments {
             return false;
         }
         if rollout_state == RolloutState::default() {
-            writes.delete(key(ROLLOUT_STATE, id))
+            writes.delete(key(ROLLOUT_STATE, id));
         } else {
-            writes.put(key(ROLLOUT_STATE, id), wire::encode(&rollout_state))
+            writes.put(key(ROLLOUT_STATE, id), wire::encode(&rollout_state));
         }
         running.rollout_state = rollout_state;
         true

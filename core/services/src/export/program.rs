@@ -37,6 +37,7 @@ impl Program {
         *value = left;
     }
 
+    /// Removes a check's command and path, and leaves placeholders that keep the check valid.
     fn take_of_check(&mut self, check: &mut HealthCheck) {
         self.take(&mut check.arguments);
         self.take(&mut check.command);
@@ -46,6 +47,7 @@ impl Program {
         self.replace(&mut check.path, "/");
     }
 
+    /// Replaces the path of a custom executor by a placeholder.
     fn take_executor(&mut self, executor: &mut String) {
         if !matches!(executor.as_str(), "" | "//cmd") {
             self.take(executor);
@@ -53,6 +55,7 @@ impl Program {
         }
     }
 
+    /// Removes the labels of networks and ports.
     fn take_labels(&mut self, network: &mut Network, ports: &mut [Port]) {
         if let Network::Named(networks) = network {
             for network in networks {
@@ -64,6 +67,7 @@ impl Program {
         }
     }
 
+    /// Removes a container's parameters, and replaces its image and host paths by placeholders.
     fn take_of_container(&mut self, container: &mut Container) {
         let Container {
             kind: _,
@@ -83,6 +87,7 @@ impl Program {
         }
     }
 
+    /// Removes or replaces the host paths of a pod, and everything that its containers run.
     fn take_of_pod(&mut self, pod: &mut Pod) {
         for volume in &mut pod.volumes {
             if let PodVolumeSource::Host(path) = &mut volume.source {

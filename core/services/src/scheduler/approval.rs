@@ -45,7 +45,8 @@ impl Services {
         }
         // Suspending an app does not approve its rolling update.
         let unapproved = self.services.get(&app.id).and_then(Service::unapproved);
-        let continues = unapproved.is_some_and(|one| one.config == after.last_config_change_at);
+        let continues =
+            unapproved.is_some_and(|record| record.config == after.last_config_change_at);
         // Canaries only make sense if there is a running version to protect, and the new version
         // differs from it.
         (before.app.instances > 0 || continues) && !after.app.same_tasks(&last_good.app)
@@ -63,7 +64,7 @@ impl Services {
             if self.is_upgrade_pending(&app.id) {
                 let unapproved = self.unapproved(app, &rollout_state, turn.now);
                 self.with_service(&app.id, turn, |service, cx| {
-                    service.set_unapproved(unapproved, cx)
+                    service.set_unapproved(unapproved, cx);
                 });
             }
         }

@@ -31,7 +31,7 @@ impl Services {
             let entry = self.services.entry(id.clone());
             entry.or_insert_with(|| Service::new(id.clone()));
             self.with_service(id, turn, |service, cx| {
-                service.add_config(after.version, cx)
+                service.add_config(after.version, cx);
             });
         }
         let archive = &mut self.catalog.archive;

@@ -27,6 +27,7 @@ const STAY_AFTER: Duration = Duration::from_secs(60);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 
 impl Services {
+    /// Dispatches one event from the master.
     pub(super) fn handle_event(&mut self, event: &Event, turn: &mut Turn<'_>) {
         match event {
             Event::Subscribed {
@@ -102,7 +103,7 @@ impl Services {
         let is_vacant = |id: &&PathId| {
             self.services
                 .get(*id)
-                .is_some_and(|one| one.is_vacant(agent_id))
+                .is_some_and(|service| service.is_vacant(agent_id))
         };
         for id in waiting.filter(is_vacant).cloned().collect::<Vec<_>>() {
             self.touch_service(&id, turn, |service, cx| {
@@ -129,9 +130,9 @@ impl Services {
         if let Some(task) = self.task(&instance).cloned() {
             self.touch_service(task.app_id(), turn, |service, cx| {
                 if instance == *task_id {
-                    service.on_status(status, cx)
+                    service.on_status(status, cx);
                 } else {
-                    service.on_container_status(&instance, status, cx)
+                    service.on_container_status(&instance, status, cx);
                 }
             });
             self.on_status_of_volume_task(&task, status, turn);
@@ -164,9 +165,9 @@ impl Services {
             let timer = Timer::Stay(offer.agent_id.clone());
             self.shared.timers.set(timer, turn.now.mono + STAY_AFTER);
             if self.evacuate(&offer.agent_id, is_due, turn) {
-                accepted.push(offer.id.clone())
+                accepted.push(offer.id.clone());
             } else {
-                declined.push(offer.id.clone())
+                declined.push(offer.id.clone());
             }
         }
         let filters = Filters {
@@ -206,6 +207,7 @@ impl Services {
         can_leave
     }
 
+    /// Dispatches a timer that is due.
     pub(super) fn on_timer(&mut self, timer: Timer, turn: &mut Turn<'_>) {
         if matches!(timer, Timer::Task(_)) && !self.shared.is_reconciled {
             // The task may already have reached the awaited state. Wait for reconciliation to
@@ -216,14 +218,14 @@ impl Services {
             Timer::Task(task_id) => {
                 if let Some(id) = PathId::of_task(&task_id) {
                     self.touch_service(&id, turn, |service, cx| {
-                        service.on_task_timer(&task_id, cx)
+                        service.on_task_timer(&task_id, cx);
                     });
                 }
             }
             Timer::Check(task_id, check) => {
                 if let Some(id) = PathId::of_task(&task_id) {
                     self.touch_service(&id, turn, |service, cx| {
-                        service.on_check_timer(&task_id, check, cx)
+                        service.on_check_timer(&task_id, check, cx);
                     });
                 }
             }
@@ -231,6 +233,7 @@ impl Services {
                 self.touch_service(&id, turn, |service, _| service.wake());
             }
             Timer::Rollout(id) => {
+                // Converging the app evaluates its deadline and its promotion.
                 self.touch_service(&id, turn, |_, _| ());
             }
             Timer::Moves(id) => {

@@ -54,13 +54,20 @@ pub(super) const INVARIANTS: &[Invariant<Services>] = &[
     },
 ];
 
+/// Checks that each deployment holds the locks of its apps and deploys their latest versions, and
+/// that there are no other locks.
 fn one_deployment_per_app(state: &Services) -> Result<(), String> {
     let mut locked = 0;
     for running in state.deployments.iter() {
         let id = &running.plan.id;
         for app in &running.plan.apps {
             locked += 1;
-            if state.deployments.locking(&app.id).map(|one| &one.plan.id) != Some(id) {
+            if state
+                .deployments
+                .locking(&app.id)
+                .map(|running| &running.plan.id)
+                != Some(id)
+            {
                 return Err(format!("{id} changes {} without its lock", app.id));
             }
             if state.catalog.app(&app.id) != app.after.as_ref() {
@@ -83,6 +90,7 @@ fn one_deployment_per_app(state: &Services) -> Result<(), String> {
     }
 }
 
+/// Checks that each app has a service, and that an unlocked app launches its latest version.
 fn wanted_is_deployed(state: &Services) -> Result<(), String> {
     for wanted in state.catalog.apps(&PathId::root()) {
         if !state.services.contains_key(&wanted.app.id) {
@@ -105,6 +113,7 @@ fn wanted_is_deployed(state: &Services) -> Result<(), String> {
     Ok(())
 }
 
+/// Checks that all tasks of removed apps are being killed.
 fn tasks_have_owners(state: &Services) -> Result<(), String> {
     for (id, service) in &state.services {
         // The tasks of a large app are killed over several steps, and the app stays touched until
@@ -121,6 +130,7 @@ fn tasks_have_owners(state: &Services) -> Result<(), String> {
     Ok(())
 }
 
+/// Checks that a reachable task has a pending kill if and only if it has a kill cause.
 fn kills_are_sent(state: &Services) -> Result<(), String> {
     let services = state.services.values();
     for task in services.flat_map(|service| service.tasks().all().values()) {
@@ -136,6 +146,7 @@ fn kills_are_sent(state: &Services) -> Result<(), String> {
     Ok(())
 }
 
+/// Checks that the archive's reference counts match the actual references.
 fn versions_are_kept(state: &Services) -> Result<(), String> {
     let mut needed: BTreeMap<_, u32> = BTreeMap::new();
     let services = state.services.iter();
@@ -159,6 +170,7 @@ fn versions_are_kept(state: &Services) -> Result<(), String> {
     }
 }
 
+/// Checks the cached counts, reservations and per-agent index against the tasks.
 fn counts_are_exact(state: &Services) -> Result<(), String> {
     let mut tasks = 0;
     for (id, service) in &state.services {

@@ -16,7 +16,10 @@ impl Services {
     /// The tasks whose CPU usage the driver must report with [`crate::Request::CpuUse`].
     #[must_use]
     pub fn measured_tasks(&self) -> Vec<Arc<Task>> {
-        let services = self.services.values().filter(|one| one.measures_cpu());
+        let services = self
+            .services
+            .values()
+            .filter(|service| service.measures_cpu());
         let tasks = services.flat_map(|service| service.tasks().all().values());
         tasks.filter(|task| task.is_ready()).cloned().collect()
     }
@@ -27,7 +30,7 @@ impl Services {
         for (task_id, milli) in uses {
             if let Some(id) = PathId::of_task(&task_id) {
                 self.with_service(&id, turn, |service, cx| {
-                    service.on_cpu_use(task_id, milli, cx.now)
+                    service.on_cpu_use(task_id, milli, cx.now);
                 });
                 apps.insert(id);
             }
@@ -46,7 +49,7 @@ impl Services {
         let name = Arc::from(name);
         for (id, traffic) in apps {
             self.touch_service(id, turn, |service, cx| {
-                service.on_traffic(&name, *traffic, cx)
+                service.on_traffic(&name, *traffic, cx);
             });
         }
     }
@@ -80,7 +83,7 @@ impl Services {
         for (task_id, to) in moves {
             if let Some(id) = PathId::of_task(&task_id) {
                 self.touch_service(&id, turn, |service, cx| {
-                    service.start_move(&task_id, to, cx)
+                    service.start_move(&task_id, to, cx);
                 });
             }
         }

@@ -70,7 +70,10 @@ impl Services {
         let rollout_state = self.initial_rollout_state(change, deployment);
         // A rolling update that is held now stays unapproved when it is superseded, so its fallback
         // version still applies.
-        let held = self.services.get(&app.id).filter(|one| one.is_held());
+        let held = self
+            .services
+            .get(&app.id)
+            .filter(|service| service.is_held());
         let last_good = held
             .and_then(Service::fallback)
             .cloned()

@@ -36,6 +36,7 @@ impl Services {
         apps.filter_map(|app| self.view(app)).collect()
     }
 
+    /// Builds the snapshot of an app from its latest definition and its service.
     fn view(&self, definition: &Arc<Definition>) -> Option<AppView> {
         let id = &definition.app.id;
         let service = self.services.get(id)?;
@@ -53,7 +54,10 @@ impl Services {
             definition: Arc::clone(definition),
             counts: service.tasks().counts(),
             tasks: Arc::clone(service.tasks().all()),
-            deployment: self.deployments.locking(id).map(|one| one.plan.id.clone()),
+            deployment: self
+                .deployments
+                .locking(id)
+                .map(|running| running.plan.id.clone()),
             last_failure: service.last_failure().cloned(),
         })
     }
@@ -75,11 +79,12 @@ impl Services {
         let distrusted = self.services.get(id)?.distrusted();
         let newest = versions.iter().rev().take(HISTORY_MAX);
         let mut history = AppHistory::default();
-        for one in newest.filter_map(|version| self.catalog.archive.get(id, *version)) {
-            if one.app.instances > 0 && unproven.contains(&one.last_config_change_at) {
-                history.never_ready.push(one.version);
-            } else if one.app != current.app && !distrusted.contains(&one.last_config_change_at) {
-                history.rollback_to.get_or_insert(one.version);
+        for definition in newest.filter_map(|version| self.catalog.archive.get(id, *version)) {
+            let config = definition.last_config_change_at;
+            if definition.app.instances > 0 && unproven.contains(&config) {
+                history.never_ready.push(definition.version);
+            } else if definition.app != current.app && !distrusted.contains(&config) {
+                history.rollback_to.get_or_insert(definition.version);
             }
         }
         Some(history)
@@ -214,7 +219,8 @@ impl Services {
             .or_else(|| self.why_deployment_failed(id))
             .or_else(|| service.why_scaled(now));
         let latest = self.catalog.app(id);
-        let warning = latest.and_then(|one| service.secret_warning(one, &self.shared.secrets));
+        let warning =
+            latest.and_then(|definition| service.secret_warning(definition, &self.shared.secrets));
         let parts = [state, warning, service.why_unapproved()];
         let parts: Vec<String> = parts.into_iter().flatten().collect();
         if parts.is_empty() {

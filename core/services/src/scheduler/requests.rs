@@ -24,6 +24,7 @@ const CALLBACKS_MAX: usize = 100;
 const URL_BYTES_MAX: usize = 2_048;
 
 impl Services {
+    /// Dispatches one request.
     pub(super) fn handle_request(&mut self, request: Request, turn: &mut Turn<'_>) -> Answer {
         match request {
             Request::Change {
@@ -102,6 +103,7 @@ impl Services {
         }
     }
 
+    /// Stores a callback URL that receives all events.
     fn subscribe(&mut self, url: String, turn: &mut Turn<'_>) -> Result<(), Error> {
         let is_full = self.callbacks.len() >= CALLBACKS_MAX;
         if url.len() > URL_BYTES_MAX || (is_full && !self.callbacks.contains(&url)) {

@@ -53,7 +53,7 @@ impl Services {
         let is_upgrade = self.services.get(id)?.action() == Some(ActionKind::Restart);
         if is_upgrade && (rollout_state.is_paused || plan.rules.canaries > 0) {
             let last_good = self.fallback_version(app, rollout_state, now);
-            plan.fallback = last_good.filter(|one| !after.adopts(one));
+            plan.fallback = last_good.filter(|version| !after.adopts(version));
         }
         let needs_promotion = match &plan.fallback {
             Some(fallback) => self.needs_promotion(app, fallback, rollout_state),
@@ -177,7 +177,11 @@ impl Services {
                 for app in &apps {
                     self.load_rollout_plan(app, turn.now);
                 }
-                apps.retain(|app| self.services.get(app).is_some_and(|one| one.canaries() > 0));
+                apps.retain(|app| {
+                    self.services
+                        .get(app)
+                        .is_some_and(|service| service.canaries() > 0)
+                });
                 let is_unproven = |app: &&PathId| !self.services[*app].canaries_are_ready();
                 if !force && let Some(app) = apps.iter().find(is_unproven) {
                     let message = format!(
@@ -249,7 +253,7 @@ impl Services {
         }
         if is_upgrade && has_unproven_secrets {
             self.with_service(app, turn, |service, cx| {
-                service.mark_secrets_failed(reverts, cx)
+                service.mark_secrets_failed(reverts, cx);
             });
         }
         self.failure = Some(why.clone());
@@ -277,7 +281,7 @@ impl Services {
             let failed_deployment =
                 failed_deployment(plan, successor.as_deref(), outcome, why.clone(), turn.now);
             self.with_service(id, turn, |service, cx| {
-                service.set_failed_deployment(failed_deployment, cx)
+                service.set_failed_deployment(failed_deployment, cx);
             });
         }
     }
@@ -286,7 +290,7 @@ impl Services {
     fn should_auto_revert(&self, id: &PathId) -> bool {
         let service = &self.services[id];
         let running = self.deployments.locking(id);
-        let before = running.and_then(|one| one.difference(id)?.before.as_ref());
+        let before = running.and_then(|running| running.difference(id)?.before.as_ref());
         // If the deployment scales the app up from zero, a rollback would only suspend it again.
         let is_resumed = service.action() == Some(ActionKind::Scale)
             && before.is_some_and(|before| before.app.instances == 0);

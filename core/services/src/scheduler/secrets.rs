@@ -19,7 +19,10 @@ impl Services {
     /// secrets to converge.
     pub(super) fn on_secrets(&mut self, versions: SecretVersions, turn: &mut Turn<'_>) {
         self.shared.secrets = versions;
-        let users = self.services.iter().filter(|(_, one)| one.uses_secrets());
+        let users = self
+            .services
+            .iter()
+            .filter(|(_, service)| service.uses_secrets());
         for id in users.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             // The previous value may have caused the failures, so retry without backoff.
             if self.has_old_secret(&id) {
@@ -86,6 +89,7 @@ impl Services {
         }
     }
 
+    /// Whether the app's latest version gets the previous value of every secret that failed.
     pub(super) fn has_reverted_secrets(&self, id: &PathId) -> bool {
         let (Some(service), Some(latest)) = (self.services.get(id), self.catalog.app(id)) else {
             return false;

@@ -101,7 +101,11 @@ impl Service {
     /// Returns the autoscaling rules, or `None` if the app has none or is suspended.
     fn autoscale(&self) -> Option<Autoscale> {
         let app = &self.active.as_ref()?.app;
-        app.autoscale.filter(|_| app.instances > 0)
+        if app.instances > 0 {
+            app.autoscale
+        } else {
+            None
+        }
     }
 
     /// Adapts the autoscaled number of instances to a newly activated version, and discards the

@@ -86,6 +86,7 @@ impl Service {
         }
     }
 
+    /// Ends the backoff, so that the next launch can happen immediately.
     pub fn reset_delay(&mut self, cx: &mut Context<'_>) {
         if self.delay.take().is_some() {
             self.wake();

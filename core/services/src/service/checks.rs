@@ -15,7 +15,7 @@ use core::time::Duration;
 use tepui_core::executor::HEALTH_CHECK_FAILED;
 use tepui_core::ids::TaskId;
 use tepui_core::model::{Reason, TaskState, TaskStatus};
-use tepui_core::time::{Now, Time};
+use tepui_core::time::Now;
 
 /// A new task is checked more often than its interval until it passes, so that a deployment does
 /// not wait for a whole interval. Failures do not count during this time.
@@ -42,7 +42,7 @@ fn check_ids(task: &Task) -> impl Iterator<Item = CheckId> + use<> {
 /// Whether the task's app can scale to zero.
 fn can_sleep(task: &Task) -> bool {
     let rules = task.definition.app.autoscale;
-    rules.is_some_and(|one| one.min == 0)
+    rules.is_some_and(|rules| rules.min == 0)
 }
 
 /// Whether the leader sends probes for this health check.
@@ -365,7 +365,7 @@ impl Service {
         };
         let ready = response
             .as_ref()
-            .is_some_and(|one| check.statuses.contains(&one.status));
+            .is_some_and(|response| check.statuses.contains(&response.status));
         let result = ReadinessResult {
             name: check.name.clone(),
             task_id: task_id.clone(),
@@ -428,6 +428,7 @@ pub(super) fn describe(task: &Task, check: &HealthCheck) -> String {
     }
 }
 
+/// Builds the probe for a health check. `None` if the task's address is unknown.
 fn health_probe(id: ProbeId, task: &Task, check: &HealthCheck) -> Option<Probe> {
     let (host, port) = target(task, check)?;
     Some(Probe {
@@ -445,6 +446,8 @@ fn health_probe(id: ProbeId, task: &Task, check: &HealthCheck) -> Option<Probe> 
     })
 }
 
+/// Builds the probe for a readiness check. `None` if the task lacks the named port, or its address
+/// is unknown.
 fn readiness_probe(id: ProbeId, task: &Task, check: &ReadinessCheck) -> Option<Probe> {
     let mut ports = task.definition.app.ports.iter();
     let index = ports.position(|port| port.name.as_ref() == Some(&check.port_name))?;

@@ -250,7 +250,9 @@ impl Service {
             .collect();
         let mut groups: BTreeMap<Vec<Option<&str>>, Vec<usize>> = BTreeMap::new();
         for (rank, task) in tasks.iter().enumerate() {
-            let values = groupings.iter().map(|one| task.agent.field(&one.field));
+            let values = groupings
+                .iter()
+                .map(|constraint| task.agent.field(&constraint.field));
             groups.entry(values.collect()).or_default().push(rank);
         }
         let entry = |mut ranks: Vec<usize>, census: &Census| {

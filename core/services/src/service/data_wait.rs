@@ -124,6 +124,7 @@ impl Service {
         needed
     }
 
+    /// Explains that the agent of the volume `key` is absent, and what the user can do.
     fn explain_absence(&self, key: &str, agent: &Agent, absence: Absence) -> String {
         let since = Version(absence.since);
         let state = match absence.kind {

@@ -40,7 +40,7 @@ impl Balancers {
     /// Returns the name of each load balancer, with the number of tasks that wait for its
     /// confirmation.
     pub fn list(&self) -> BTreeMap<Arc<str>, usize> {
-        let mut counts: BTreeMap<_, _> = self.names.iter().map(|one| (one.clone(), 0)).collect();
+        let mut counts: BTreeMap<_, _> = self.names.iter().map(|name| (name.clone(), 0)).collect();
         for name in self.unconfirmed.values().flat_map(|(_, names)| names) {
             counts.entry(name.clone()).and_modify(|count| *count += 1);
         }

@@ -230,7 +230,7 @@ impl Hosts {
 
     pub fn expire_duplicates(&mut self, now: Time) {
         self.duplicates
-            .retain(|_, one| now < one.last_seen + DUPLICATE_SEEN_WITHIN);
+            .retain(|_, duplicate| now < duplicate.last_seen + DUPLICATE_SEEN_WITHIN);
     }
 
     pub fn is_probe(task_id: &TaskId) -> bool {

@@ -49,7 +49,11 @@ impl Service {
             return;
         }
         let config = active.last_config_change_at;
-        if self.queued.as_ref().is_some_and(|one| one.config != config) {
+        if self
+            .queued
+            .as_ref()
+            .is_some_and(|queued| queued.config != config)
+        {
             self.dequeue(cx.shared);
         }
         // Build the constraint counts now, because read-only queries cannot.
@@ -206,7 +210,10 @@ impl Service {
             if cx.shared.pool.is_spent() {
                 break;
             }
-            let is_allowed = self.tasks.census().is_some_and(|one| one.matches(agent));
+            let is_allowed = self
+                .tasks
+                .census()
+                .is_some_and(|census| census.matches(agent));
             if is_allowed
                 && self.is_offered(key, &agent.id, needs, &cx.shared.pool)
                 && matches!(

@@ -32,6 +32,7 @@ impl Service {
         self.tasks.insert(task);
     }
 
+    /// Adds a stored task under a new leader, and resumes its kill or its checks.
     pub(super) fn restore_task(&mut self, task: Arc<Task>, now: Now, shared: &mut Shared) {
         if task.kill.is_some() {
             // Drain the task again: the previous leader may have failed before the load balancers

@@ -169,7 +169,7 @@ impl Service {
 
     /// See [`crate::Services::lasting_state`].
     pub fn lasting_state(&self) -> String {
-        let active = self.active.as_ref().map(|one| one.version);
+        let active = self.active.as_ref().map(|definition| definition.version);
         let unapproved = self.unapproved.as_ref().map(|unapproved| {
             (
                 unapproved.approved.version,
@@ -194,7 +194,7 @@ impl Service {
             .iter()
             .map(|unapproved| &unapproved.approved);
         let all = tasks.chain(&self.active).chain(approved);
-        all.map(|one| one.version)
+        all.map(|definition| definition.version)
     }
 
     /// Continues an action that a previous leader started.

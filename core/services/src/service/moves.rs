@@ -47,15 +47,20 @@ impl Service {
     /// timeout.
     pub fn expire_moves(&mut self, cx: &mut Context<'_>) {
         let now = cx.now.mono;
-        self.moves.retain(|task_id, one| {
-            one.target.take_if(|(_, until)| *until <= now);
-            if one.until <= now {
+        self.moves.retain(|task_id, lease| {
+            lease.target.take_if(|(_, until)| *until <= now);
+            if lease.until <= now {
                 self.tasks
                     .modify(task_id, |task| task.is_evacuating = false);
             }
-            one.until > now
+            lease.until > now
         });
-        let end = |one: &Move| one.target.as_ref().map_or(one.until, |(_, until)| *until);
+        let end = |lease: &Move| {
+            lease
+                .target
+                .as_ref()
+                .map_or(lease.until, |(_, until)| *until)
+        };
         if let Some(next) = self.moves.values().map(end).min() {
             cx.shared.timers.set(Timer::Moves(self.id.clone()), next);
         }
@@ -64,7 +69,7 @@ impl Service {
 
     /// Returns each moving task whose replacement waits for a specific agent, with that agent.
     pub(super) fn targets(&self) -> Vec<(TaskId, AgentId)> {
-        let target = |(id, one): (&TaskId, &Move)| Some((id.clone(), one.target.clone()?.0));
+        let target = |(id, lease): (&TaskId, &Move)| Some((id.clone(), lease.target.clone()?.0));
         self.moves.iter().filter_map(target).collect()
     }
 

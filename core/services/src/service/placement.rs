@@ -116,7 +116,7 @@ impl Service {
         let mut ending: Vec<&Arc<Task>> = ending.iter().collect();
         ending.sort_by_key(|task| task.kill == Some(KillCause::Scaled));
         let vacated = ending.into_iter().filter_map(|task| Reservation::of(task));
-        let attached = vacated.filter(|one| self.agent_of(&one.key).is_some());
+        let attached = vacated.filter(|reservation| self.agent_of(&reservation.key).is_some());
         let idle = self.reservations.idle().map(|(key, agent)| Reservation {
             key: Arc::clone(key),
             agent: Arc::clone(agent),

@@ -76,7 +76,9 @@ pub(super) fn group(task: &Task, config: &Config) -> Option<GroupSpec> {
         let mut spec = spec::bare(&member);
         spec.name = format!("{}.{}", own.name, spec.name);
         spec.command.environment = variables.into_iter().collect();
-        if let Some(program) = own.args.first().filter(|_| own.overrides_entry_point) {
+        if own.overrides_entry_point
+            && let Some(program) = own.args.first()
+        {
             spec.command.value.clone_from(program);
         }
         config.user.apply(&mut spec);

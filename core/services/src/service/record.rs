@@ -249,7 +249,9 @@ pub fn restore(
         service.distrusted = record.distrusted;
         service.scaled = record.scaled;
         service.reporters = record.reporters;
-        service.unapproved = record.unapproved.and_then(|one| one.load(&id, archive));
+        service.unapproved = record
+            .unapproved
+            .and_then(|stored| stored.load(&id, archive));
         service.secret_state = record.secret_state;
         service.restore_delay(record.delay, now, shared);
         services.insert(id, service);

@@ -45,7 +45,7 @@ impl Service {
             .filter(|end| app.same_tasks(&end.config.app));
         let is_abandoned = self.has_missed_deadline(app) || self.was_cancelled_early(app);
         let all = self.tasks.all().values();
-        if last_end.is_none() && !is_abandoned && !all.clone().any(|one| is_unhealthy(one)) {
+        if last_end.is_none() && !is_abandoned && !all.clone().any(|task| is_unhealthy(task)) {
             return Reliability::Works;
         }
         let own: Vec<_> = all

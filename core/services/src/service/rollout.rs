@@ -132,6 +132,7 @@ impl Service {
         self.rollout_tracker = None;
     }
 
+    /// Starts tracking the current action under `plan`, with fresh deadlines and counters.
     pub fn set_rollout_plan(&mut self, plan: RolloutPlan) {
         self.rollout_tracker = Some(Box::new(RolloutTracker {
             plan,
@@ -154,7 +155,7 @@ impl Service {
     pub fn is_paused(&self) -> bool {
         self.rollout_tracker
             .as_ref()
-            .is_some_and(|one| one.plan.is_paused)
+            .is_some_and(|tracker| tracker.plan.is_paused)
     }
 
     /// How many canaries must be ready before the promotion; 0 if no promotion is pending.
@@ -198,6 +199,8 @@ impl Service {
         }
     }
 
+    /// Counts the ready tasks that will stay, and compares them with the canaries and the wanted
+    /// instances.
     fn progress(&self) -> Progress {
         let is_old = self.old_task_filter();
         let ready = self

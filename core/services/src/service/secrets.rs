@@ -17,6 +17,7 @@ impl Service {
             .is_some_and(|active| !active.app.secrets.sources.is_empty())
     }
 
+    /// Whether the app has opted in to restarts when a secret changes.
     pub(super) fn restarts_for_secrets(&self) -> bool {
         let label = self
             .active

@@ -181,7 +181,7 @@ pub(super) fn bare(app: &App) -> TaskSpec {
 /// arguments.
 fn executor_command(path: &str, app: &App) -> CommandInfo {
     let quoted = |text: &str| format!("'{}'", text.replace('\'', "'\\''"));
-    let arguments: Vec<String> = app.args.iter().map(|one| quoted(one)).collect();
+    let arguments: Vec<String> = app.args.iter().map(|argument| quoted(argument)).collect();
     let arguments = app.cmd.clone().unwrap_or_else(|| arguments.join(" "));
     let path = quoted(path);
     CommandInfo::shell(&format!(

@@ -38,6 +38,7 @@ pub struct Class {
 }
 
 impl Class {
+    /// Classifies a task by its condition, and by whether it must be replaced.
     pub fn of(task: &Task) -> Class {
         let condition = match task.state() {
             _ if task.kill.is_some() => Condition::Ending,

@@ -172,8 +172,9 @@ impl Service {
         reservation.is_stopped = false;
         reservation.ran = task.definition.version;
         let size = |path: &str| {
-            let is_there = |one: &Resource| {
-                one.kind
+            let is_there = |resource: &Resource| {
+                resource
+                    .kind
                     .volume()
                     .is_some_and(|volume| *volume.container_path == *path)
             };
@@ -202,8 +203,8 @@ impl Service {
     /// size is unknown.
     pub fn granted(&self, index: usize) -> Option<Scalar> {
         let mut all = self.reservations.all.values();
-        all.try_fold(Scalar::ZERO, |most, one| {
-            Some(most.max(*one.sizes.get(index)?))
+        all.try_fold(Scalar::ZERO, |most, reservation| {
+            Some(most.max(*reservation.sizes.get(index)?))
         })
     }
 
@@ -216,7 +217,7 @@ impl Service {
         self.reservations
             .all
             .get(key)
-            .is_some_and(|one| one.is_unverified)
+            .is_some_and(|reservation| reservation.is_unverified)
     }
 
     pub fn set_unverified(&mut self, key: &str, is_unverified: bool, cx: &mut Context<'_>) {
@@ -251,7 +252,7 @@ impl Service {
         self.reservations
             .all
             .iter()
-            .map(|(key, one)| (key, &one.agent))
+            .map(|(key, reservation)| (key, &reservation.agent))
     }
 
     pub fn task_on(&self, key: &Arc<str>) -> Option<&Arc<Task>> {
@@ -263,7 +264,8 @@ impl Service {
     fn is_upgraded(&self, key: &str) -> bool {
         let ran = self.reservations.all[key].ran;
         // Any version after the fallback counts, such as a canary that was itself replaced.
-        self.fallback().is_some_and(|one| ran > one.version)
+        self.fallback()
+            .is_some_and(|fallback| ran > fallback.version)
             || self
                 .active
                 .as_ref()

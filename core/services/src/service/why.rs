@@ -96,6 +96,7 @@ impl Service {
         Some(format!("Its tasks kept ending (last: {}).", summary(last)))
     }
 
+    /// Explains the current backoff, with the last failure if there is one.
     fn why_delayed(&self, left: Duration) -> String {
         let seconds = left.as_millis().div_ceil(1000);
         let start = format!("The next launch is delayed by {seconds} s, because tasks keep ending");

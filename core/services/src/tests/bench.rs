@@ -235,7 +235,7 @@ impl Bench {
         panic!("the deadline does not advance");
     }
 
-    /// Every agent offers room for many tasks. Agents are in the racks 0, 1, 2, 0 and so on.
+    /// Every agent offers capacity for many tasks. Agents are in the racks 0, 1, 2, 0 and so on.
     pub fn offer(&mut self) -> Vec<Arc<TaskInfo>> {
         let role = self.role.clone().unwrap_or(self.config.role.clone());
         let free = "cpus:100;mem:100000;disk:1000;ports:[31000-32000]"
@@ -282,7 +282,9 @@ impl Bench {
     ) {
         let launched = self.launched.iter().find(|task| task.task_id == *task_id);
         let agent_id = launched.map(|task| task.agent_id.clone());
-        if let Some(task) = launched.filter(|_| state.is_terminal()) {
+        if state.is_terminal()
+            && let Some(task) = launched
+        {
             self.ended.insert(task_id.clone());
             let reserved = self.reserved.entry(task.agent_id.clone()).or_default();
             *reserved = reserved

@@ -130,7 +130,7 @@ fn canaries_wait_for_their_promotion_and_lost_tasks_return_in_the_old_version() 
     }
     bench.settle();
     assert_eq!(counts(&bench), [2, 1]);
-    control(&mut bench, &id, promote).expect("they serve");
+    control(&mut bench, &id, promote).expect("the canaries are ready");
     bench.fail_over();
     bench.settle();
     assert_eq!(

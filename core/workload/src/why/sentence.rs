@@ -81,7 +81,7 @@ impl<'a> Findings<'a> {
         }
         if self.suitable > 0 {
             let agents = agents(self.suitable);
-            return format!("There was room on {agents}, and the next offer is awaited.");
+            return format!("There was capacity on {agents}, and the next offer is awaited.");
         }
         let applies = |reason: &Reason| self.counts[*reason as usize] > 0;
         let reasons = Reason::ALL.into_iter().filter(applies);

@@ -242,7 +242,7 @@ fn policies(json: &mut Object<'_>, app: &App) {
             json.put("taskLostBehavior", "WAIT_FOREVER");
         })
     } else {
-        json.null("residency")
+        json.null("residency");
     }
 }
 
@@ -295,9 +295,9 @@ pub fn health_check(json: &mut Object<'_>, check: &HealthCheck) {
     json.put("timeoutSeconds", Number::seconds(check.timeout));
     json.put("maxConsecutiveFailures", check.max_consecutive_failures);
     if check.protocol.is_by_agent() {
-        json.put("delaySeconds", Number::seconds(check.delay))
+        json.put("delaySeconds", Number::seconds(check.delay));
     } else {
-        json.put("ignoreHttp1xx", check.ignore_http_1xx)
+        json.put("ignoreHttp1xx", check.ignore_http_1xx);
     }
 }
 

@@ -144,9 +144,9 @@ fn an_asynchronous_run_needs_both_its_report_and_the_end_of_its_task() {
             let task_id = task_id.clone();
             let status = 7;
             if is_report {
-                drop(bench.request(Request::Complete { task_id, status }))
+                drop(bench.request(Request::Complete { task_id, status }));
             } else {
-                bench.update(&task_id, Finished)
+                bench.update(&task_id, Finished);
             }
             bench.fail_over(1);
         }

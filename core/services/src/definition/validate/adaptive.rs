@@ -8,6 +8,7 @@ use core::time::Duration;
 const SECOND: Duration = Duration::from_secs(1);
 
 impl Rules<'_> {
+    /// Checks that the `rollout` settings are consistent, and that the deadline can be met.
     pub(super) fn rollout(&mut self) {
         let app = self.app;
         let rollout = self.app.rollout;
@@ -49,6 +50,7 @@ impl Rules<'_> {
         );
     }
 
+    /// Checks the bounds, targets and delays of `autoscale`.
     pub(super) fn autoscale(&mut self) {
         let app = self.app;
         let Some(scale) = app.autoscale else { return };

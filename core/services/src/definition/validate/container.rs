@@ -75,6 +75,7 @@ impl Rules<'_> {
         }
     }
 
+    /// Checks the path, mode and size of one persistent volume.
     fn persistent(&mut self, volume: &Volume, space: &PersistentVolume, place: &str) {
         let name = &volume.container_path;
         self.require(
@@ -96,6 +97,8 @@ impl Rules<'_> {
         );
     }
 
+    /// Checks the constraints on the disks of persistent volumes. Patterns that `before` already
+    /// has are not compiled again.
     pub(super) fn disk_constraints(&mut self, before: Option<&App>) {
         let all = &self.app.disk_constraints;
         let path = "/container/volumes";

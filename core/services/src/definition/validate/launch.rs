@@ -15,6 +15,7 @@ const ALL_BYTES_MAX: usize = 2 << 20;
 const BYTES_BESIDE_EACH: usize = 9;
 
 impl Rules<'_> {
+    /// Reports new violations of Linux's limits on arguments and variables.
     pub(super) fn launch(&mut self, before: Option<&App>) {
         let mut problems = problems(self.app);
         // Ignore problems that the stored app already has, so that it can still be suspended or
@@ -45,7 +46,7 @@ fn problems(app: &App) -> Vec<Problem> {
     let length = |text: &Option<String>| text.as_ref().map_or(0, String::len);
     limit(length(&app.cmd), "has", &|| "/cmd".into());
     if let Some(path) = app.custom_executor() {
-        let arguments: usize = app.args.iter().map(|one| one.len() + 1).sum();
+        let arguments: usize = app.args.iter().map(|argument| argument.len() + 1).sum();
         let bytes = path.len() + length(&app.cmd) + arguments;
         limit(bytes, "with cmd or args it has", &|| "/executor".into());
     }

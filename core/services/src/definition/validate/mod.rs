@@ -187,6 +187,7 @@ impl Rules<'_> {
         );
     }
 
+    /// Checks that each resource limit is at least the requested amount.
     fn limits(&mut self) {
         let app = self.app;
         for (name, limit) in app.limits.named() {
@@ -217,6 +218,8 @@ impl Rules<'_> {
         }
     }
 
+    /// Checks the upgrade strategy, the backoff, the unreachable strategy and the single-instance
+    /// label.
     fn policies(&mut self) {
         let app = self.app;
         let minimum = app.upgrade.minimum_health_capacity;

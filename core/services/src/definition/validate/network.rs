@@ -77,7 +77,7 @@ impl Rules<'_> {
             let message = "must consist of lower-case letters, digits, hyphens and underscores";
             self.require(is_name, &format!("{path}({index})/name"), message);
             let is_joined = |name: &String| match &app.network {
-                Network::Named(all) => all.iter().any(|one| one.name == *name),
+                Network::Named(all) => all.iter().any(|network| network.name == *name),
                 Network::Host | Network::Bridge | Network::None => false,
             };
             let place = format!("{path}({index})/networkNames");

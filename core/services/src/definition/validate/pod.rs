@@ -200,7 +200,7 @@ impl Rules<'_> {
         self.require(are_unique(paths), "/volumeMounts", "paths must be unique");
         for (index, mount) in own.mounts.iter().enumerate() {
             let path = |field: &str| format!("/volumeMounts({index})/{field}");
-            let exists = pod.volumes.iter().any(|one| one.name == mount.volume);
+            let exists = pod.volumes.iter().any(|volume| volume.name == mount.volume);
             self.require(exists, &path("name"), "must name one of the pod's volumes");
             self.require(
                 !mount.path.is_empty(),

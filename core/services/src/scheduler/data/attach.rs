@@ -81,7 +81,7 @@ impl Services {
         }
         let newest = definitions
             .iter()
-            .max_by_key(|one| one.version)
+            .max_by_key(|definition| definition.version)
             .ok_or_else(|| volume_error("Name at least one volume.".into()))?;
         let id = &newest.app.id;
         let app = &self.catalog.app(id).unwrap_or(newest).app;
@@ -109,7 +109,7 @@ impl Services {
     /// Returns the keys of the volumes that are attached to an app; none if the app was removed.
     fn attached_keys(&self, id: &PathId) -> BTreeSet<Arc<str>> {
         let service = self.catalog.app(id).and(self.services.get(id));
-        let attached = service.iter().flat_map(|one| one.reservations());
+        let attached = service.iter().flat_map(|service| service.reservations());
         attached.map(|(key, _)| Arc::clone(key)).collect()
     }
 
@@ -126,7 +126,7 @@ impl Services {
         let is_spare = |key| {
             self.kept
                 .get(key)
-                .is_some_and(|one| one.state == VolumeState::Spare)
+                .is_some_and(|kept| kept.state == VolumeState::Spare)
         };
         // A spare is a copy of the app's current volume, so attaching one does not resolve a
         // dispute.

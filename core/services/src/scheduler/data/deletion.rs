@@ -58,6 +58,7 @@ impl Deletions {
         }
     }
 
+    /// Loads the stored deletions, and sets the timers at which their records expire.
     pub(super) fn restore(
         now: Now,
         entries: &Entries,
@@ -73,6 +74,7 @@ impl Deletions {
         Ok(deletions)
     }
 
+    /// Adds or replaces a deletion record in memory, and keeps the set of pending ones up to date.
     fn insert(&mut self, record: DeletionRecord) {
         let key = Arc::clone(&record.deletion.key);
         if record.is_pending {
@@ -249,7 +251,9 @@ impl Services {
         // record for a reservation without volumes or from before a teardown: otherwise a later
         // offer of its CPUs would look like another scheduler's reservation.
         let offered = self.shared.pool.offered(key, agent_id);
-        if offered.is_some_and(|one| one.is_of_this_framework && !one.volumes.is_empty()) {
+        if offered
+            .is_some_and(|offered| offered.is_of_this_framework && !offered.volumes.is_empty())
+        {
             self.data.deletions.record_sent(key, &id);
         }
         self.shared.pool.destroy(key, agent_id, id);

@@ -190,7 +190,7 @@ impl Services {
                 self.record_absence(agent_id, AbsenceKind::Gone, status, turn);
                 // A record from a backup may contain the previous id of a host that is still there.
                 let service = self.services.get(task.app_id());
-                let is_verified = service.is_some_and(|one| !one.is_unverified(key));
+                let is_verified = service.is_some_and(|service| !service.is_unverified(key));
                 // As in Marathon, the instance restarts with an empty volume. Unlike there, the old
                 // volume is not deleted.
                 if self.shared.config.keep_volumes.is_zero() && is_verified {
@@ -220,9 +220,13 @@ impl Services {
             return;
         }
         let attached = self.services.values().flat_map(Service::reservations);
-        let strays = self.data.strays.iter().map(|(key, one)| (key, &one.agent));
+        let strays = self
+            .data
+            .strays
+            .iter()
+            .map(|(key, stray)| (key, &stray.agent));
         let others = attached.chain(strays).map(|(key, agent)| (key, &agent.id));
-        let kept = self.kept.iter().map(|(key, one)| (key, &one.agent_id));
+        let kept = self.kept.iter().map(|(key, kept)| (key, &kept.agent_id));
         let mut volumes = BTreeMap::new();
         for (key, agent_id) in others.chain(kept) {
             volumes.insert(Arc::clone(key), agent_id.clone());

@@ -116,6 +116,7 @@ impl Services {
         self.put_kept(key, kept, turn);
     }
 
+    /// Changes a kept volume's retention to one that does not expire.
     pub(super) fn set_retention(
         &mut self,
         key: &Arc<str>,
@@ -231,7 +232,7 @@ impl Services {
             return;
         }
         let service = self.services.get(&app.app.id);
-        let keys = service.iter().flat_map(|one| one.reservations());
+        let keys = service.iter().flat_map(|service| service.reservations());
         for key in keys.map(|(key, _)| Arc::clone(key)).collect::<Vec<_>>() {
             self.keep(&key, app, keeping, turn);
         }
@@ -240,7 +241,7 @@ impl Services {
     /// Returns the keys of the volumes whose apps were removed by the change with this version.
     pub(in super::super) fn kept_since(&self, version: Version) -> Vec<Arc<str>> {
         let all = self.kept.iter();
-        let left = all.filter(|(_, one)| one.state == VolumeState::Kept && one.since == version);
+        let left = all.filter(|(_, kept)| kept.state == VolumeState::Kept && kept.since == version);
         left.map(|(key, _)| Arc::clone(key)).collect()
     }
 
@@ -262,7 +263,7 @@ impl Services {
         let spares = self
             .kept
             .values()
-            .filter(|one| one.state == VolumeState::Spare);
+            .filter(|kept| kept.state == VolumeState::Spare);
         if spares.count() >= SPARES_MAX {
             let message = format!("There are {SPARES_MAX} spare volumes: wipe some.");
             return Err(volume_error(message));

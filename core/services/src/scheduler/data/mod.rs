@@ -233,7 +233,7 @@ impl Services {
         } else if let Some(id) = PathId::of_volume(key) {
             let agent_id = &offered.agent.id;
             self.touch_service(&id, turn, |service, cx| {
-                service.on_reservation_offered(key, agent_id, cx)
+                service.on_reservation_offered(key, agent_id, cx);
             });
         }
     }
@@ -279,10 +279,10 @@ impl Services {
     fn dispute_of(&self, id: &PathId) -> Option<DataHold> {
         let kept = of_app(&self.kept, id)
             .filter(|(_, volume)| volume.retention == Retention::Disputed)
-            .filter_map(|(key, one)| Some((one.since.0, key, one.agent.as_ref()?)));
+            .filter_map(|(key, kept)| Some((kept.since.0, key, kept.agent.as_ref()?)));
         let strays = of_app(&self.data.strays, id)
             .filter(|(_, stray)| stray.is_disputed())
-            .map(|(key, one)| (one.since, key, &one.agent));
+            .map(|(key, stray)| (stray.since, key, &stray.agent));
         let (since, key, agent) = kept.chain(strays).max_by_key(|(since, ..)| *since)?;
         Some(DataHold::Disputed {
             key: Arc::clone(key),

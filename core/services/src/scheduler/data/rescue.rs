@@ -41,6 +41,7 @@ pub(super) struct SearchState {
 }
 
 impl SearchState {
+    /// Loads the state of the last search. If the masters were just rescued, starts a new search.
     pub(super) fn restore(
         now: Now,
         entries: &Entries,
@@ -49,7 +50,7 @@ impl SearchState {
         let mut state = SearchState {
             last: entries
                 .get(SEARCH)
-                .map(|one| wire::decode(one))
+                .map(|bytes| wire::decode(bytes))
                 .transpose()?,
             is_new: false,
             has_offers: false,
@@ -107,7 +108,7 @@ impl Services {
         }
         for (id, key) in &attached {
             self.with_service(id, turn, |service, cx| {
-                service.set_unverified(key, true, cx)
+                service.set_unverified(key, true, cx);
             });
         }
         for (key, kept) in self.kept.clone() {
@@ -197,7 +198,7 @@ impl Services {
         }
         if belongs_to_app {
             self.with_service(&id, turn, |service, cx| {
-                service.set_unverified(key, false, cx)
+                service.set_unverified(key, false, cx);
             });
         } else {
             self.detach_as_replaced(key, Retention::Disputed, turn);

@@ -42,6 +42,7 @@ impl Stray {
     }
 }
 
+/// Loads the strays, and sets the expiry timers of abandoned ones.
 pub(super) fn restore(
     now: Now,
     entries: &Entries,
@@ -72,6 +73,7 @@ impl Services {
         self.touch_app_of(key, turn);
     }
 
+    /// Removes and returns the record of a stray. The volume itself is not deleted.
     pub(super) fn remove_stray(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) -> Option<Stray> {
         let stray = self.data.strays.remove(key)?;
         turn.step.delete(keys::key(STRAY, key));

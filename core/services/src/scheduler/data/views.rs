@@ -150,6 +150,7 @@ impl Services {
     }
 }
 
+/// The warning for a lost volume whose host has returned.
 fn returned(key: &str, host: &str, at: Version) -> String {
     format!(
         "Its earlier volume returned with {host} at {at}, and may have data that the app lacks. \
@@ -158,6 +159,7 @@ fn returned(key: &str, host: &str, at: Version) -> String {
     )
 }
 
+/// The warning for a volume that a second agent with the same address offers.
 fn rejoined(key: &str, host: &str) -> String {
     format!(
         "Its volume {key} is on {host}, and a second agent with that name offers it too. If the \
@@ -166,6 +168,7 @@ fn rejoined(key: &str, host: &str) -> String {
     )
 }
 
+/// The warning for a volume that an agent on another host offers too.
 fn duplicated(key: &str, home: &str, other: &str) -> String {
     format!(
         "Its volume {key} is on {home}, and a second agent on {other} offers it too. The app stays \
@@ -174,6 +177,7 @@ fn duplicated(key: &str, home: &str, other: &str) -> String {
     )
 }
 
+/// The warning for a volume whose agent is absent, while a clone offers a copy.
 fn copied(key: &str, home: &str, other: &str) -> String {
     format!(
         "Its volume {key} is on {home}, which is away. {other} offers a copy, which may be older. \
