@@ -91,7 +91,7 @@ fn fit(old: &Value, new: &Value) -> Result<Value, String> {
             fields.insert("nanos".into(), duration.subsec_nanos().into());
             Ok(Value::Object(fields))
         }
-        Err(error) if was_duration => Err(error),
+        Err(error) if was_duration => Err(error.to_string()),
         _ => Ok(new.clone()),
     }
 }
