@@ -202,9 +202,10 @@ impl Http {
     /// Opens a TCP connection to `to`, which is either the server of `url` or its proxy.
     async fn open(&self, url: &Url, to: &Url) -> Result<TcpStream, Failure> {
         let limit = self.timeouts.connect;
-        let failed = |reason: &dyn Display| match url == to {
-            true => Failure::temporary(url, reason),
-            false => {
+        let failed = |reason: &dyn Display| {
+            if url == to {
+                Failure::temporary(url, reason)
+            } else {
                 let reason = format!("the proxy {} fails: {reason}", to.authority());
                 Failure::temporary(url, &reason)
             }

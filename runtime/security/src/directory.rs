@@ -43,7 +43,10 @@ pub enum DirectoryError {
         reason: String,
     },
     /// A required file is missing or cannot be parsed.
-    #[error("{} is damaged or missing: restore it, or remove its directory and join again", .path.display())]
+    #[error(
+        "{} is damaged or missing: restore it, or remove its directory and join again",
+        .path.display()
+    )]
     Damaged { path: PathBuf },
     /// A cluster cannot be created, because the directory already has an identity.
     #[error("{} belongs to a cluster already", .path.display())]

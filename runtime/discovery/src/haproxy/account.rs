@@ -24,15 +24,16 @@ impl Account {
         let user = user.ok_or("this host has no such user")?;
         let group = Group::from_gid(user.gid).ok().flatten();
         let group = group.ok_or_else(|| format!("this host has no group {}", user.gid))?;
-        match is_word(&user.name) && is_word(&group.name) {
-            true => Ok(Account {
+        if is_word(&user.name) && is_word(&group.name) {
+            Ok(Account {
                 user: user.name,
                 group: group.name,
                 ids: (user.uid.as_raw(), user.gid.as_raw()),
-            }),
-            false => Err(String::from(
+            })
+        } else {
+            Err(String::from(
                 "use a user and a group without spaces or quotes in their names",
-            )),
+            ))
         }
     }
 

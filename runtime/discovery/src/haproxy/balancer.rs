@@ -160,12 +160,15 @@ impl Balancer {
             .map(|(_, port)| port)
             .collect();
         let lacks_port = Cell::new(false);
-        let can_listen = |address: SocketAddr| match is_own && !bound.contains(&address.port()) {
-            true => TcpListener::bind(address)
-                .map(drop)
-                .inspect_err(|_| lacks_port.set(true))
-                .map_err(|error| error.to_string()),
-            false => Ok(()),
+        let can_listen = |address: SocketAddr| {
+            if is_own && !bound.contains(&address.port()) {
+                TcpListener::bind(address)
+                    .map(drop)
+                    .inspect_err(|_| lacks_port.set(true))
+                    .map_err(|error| error.to_string())
+            } else {
+                Ok(())
+            }
         };
         let previous = self
             .loaded

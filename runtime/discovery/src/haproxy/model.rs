@@ -178,7 +178,7 @@ impl Model {
                 .get(&*plain_name(app, *index))
                 .copied()
                 .unwrap_or(usize::MAX);
-            // A label must not take the service port of another application. Without a previous
+            // A label must not take the service port of another app. Without a previous
             // configuration, a host name and its redirect go to the owner of its certificate.
             (labels.port.is_some(), rank, labels.secret.is_none())
         });
@@ -376,10 +376,10 @@ impl Builder<'_> {
                 backend: backend.to_owned(),
                 redirect: labels.redirects && host.is_some(),
             };
-            // An application that takes the plain route must not take the one with TLS too.
+            // An app that takes the plain route must not take the one with TLS too.
             let claim = host.as_ref().zip(labels.secret);
             // A client leaves a final dot out of its SNI, but not out of its header `Host`. It
-            // would verify the certificate of one application, and then reach this one.
+            // would verify the certificate of one app, and then reach this one.
             let claim = claim.filter(|(host, _)| !host.ends_with('.'));
             self.model.claims.extend(claim.map(|(host, secret)| Claim {
                 app: app.id.clone(),

@@ -105,11 +105,12 @@ impl Process {
         let reloads = self.wait_for(0).await?.reloads;
         // The master closes the connection as it executes itself again.
         self.ask("reload\n").await;
-        match self.wait_for(reloads + 1).await?.has_failed {
-            true => Err(String::from(
+        if self.wait_for(reloads + 1).await?.has_failed {
+            Err(String::from(
                 "HAProxy could not reload: see its messages above",
-            )),
-            false => Ok(()),
+            ))
+        } else {
+            Ok(())
         }
     }
 

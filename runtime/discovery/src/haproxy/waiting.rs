@@ -209,7 +209,7 @@ impl Room {
 
     fn addresses(&self, snapshots: &mut Snapshots) -> Vec<SocketAddr> {
         let snapshot = snapshots.borrow_and_update().clone().unwrap_or_default();
-        // This source lists its applications by id.
+        // This source lists its apps by id.
         let apps = &snapshot.catalog.apps;
         let found = apps.binary_search_by(|app| app.id.cmp(&self.app));
         found.map_or(Vec::new(), |at| {

@@ -42,7 +42,9 @@ pub async fn resolve(
                 Ok(()) => true,
                 Err(_) => return,
             },
-            Some(Ok((host, addresses))) = resolver.lookups.join_next() => resolver.store(host, addresses),
+            Some(Ok((host, addresses))) = resolver.lookups.join_next() => {
+                resolver.store(host, addresses)
+            }
             () = sleep_until(refresh_at) => {
                 refresh_at = Instant::now() + REFRESH;
                 resolver.refresh();

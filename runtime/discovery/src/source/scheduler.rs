@@ -1,4 +1,4 @@
-//! What a load balancer needs from `tepui service` besides its applications.
+//! What a load balancer needs from `tepui service` besides its apps.
 
 use super::client::{Client, Server, with_probe_timeout};
 use crate::catalog::Endpoint;
@@ -38,7 +38,7 @@ impl Scheduler {
         }
     }
 
-    /// Sends measurements at once. Unsent ones of other applications are dropped as too old.
+    /// Sends measurements at once. Unsent ones of other apps are dropped as too old.
     pub fn report(&self, mut traffic: BTreeMap<String, Traffic>) {
         let mut unsent = self.traffic.lock();
         // A request may have arrived since the measurement.
@@ -50,7 +50,7 @@ impl Scheduler {
         self.has_traffic.notify_one();
     }
 
-    /// Reports at once that a request waits for this application.
+    /// Reports at once that a request waits for this app.
     pub fn wake(&self, app: &str) {
         let mut unsent = self.traffic.lock();
         let traffic = unsent.entry(app.to_owned()).or_default();

@@ -61,12 +61,13 @@ pub async fn compress(answer: Response) -> Response {
         return ending();
     };
     let whole = whole.to_bytes();
-    let compressed = match whole.len() <= AT_ONCE_BYTES_MAX {
-        true => compressed(&whole),
-        false => match tokio::task::spawn_blocking(move || compressed(&whole)).await {
+    let compressed = if whole.len() <= AT_ONCE_BYTES_MAX {
+        compressed(&whole)
+    } else {
+        match tokio::task::spawn_blocking(move || compressed(&whole)).await {
             Ok(compressed) => compressed,
             Err(_) => return ending(),
-        },
+        }
     };
     head.headers.remove(header::CONTENT_LENGTH);
     head.headers.insert(header::CONTENT_ENCODING, GZIP);

@@ -11,8 +11,8 @@ use tepui_node::cli::{Failure, security};
 use tepui_security::api::SetPrincipal;
 use tepui_security::token::is_password;
 
-const FIX: &str = "this cluster is insecure, so every client may do everything. Secure it first: see \
-         `tepui security --help`, or `tepui init` for a new one";
+const FIX: &str = "this cluster is insecure, so every client may do everything. Secure it first: \
+    see `tepui security --help`, or `tepui init` for a new one";
 
 /// The delay before storing the principals is retried.
 const RETRY: Duration = Duration::from_secs(10);

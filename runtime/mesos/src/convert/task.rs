@@ -184,8 +184,8 @@ pub fn executor_to_core(
 /// Converts an executor's description for the executor itself and for tools.
 #[must_use]
 pub fn executor_to_v1(info: &ExecutorInfo) -> v1::ExecutorInfo {
-    let mut out: v1::ExecutorInfo = match info.verbatim.is_empty() {
-        true => v1::ExecutorInfo {
+    let mut out: v1::ExecutorInfo = if info.verbatim.is_empty() {
+        v1::ExecutorInfo {
             executor_id: Some(ids::executor_id_to_v1(&info.executor_id)),
             command: Some(command_to_v1(&info.command)),
             resources: resources::to_v1(&info.resources, Form::Refined),
@@ -193,8 +193,9 @@ pub fn executor_to_v1(info: &ExecutorInfo) -> v1::ExecutorInfo {
             data: bytes_to_v1(&info.data),
             shutdown_grace_period: info.shutdown_grace.map(time::duration_to_v1),
             ..Default::default()
-        },
-        false => restore(&info.verbatim),
+        }
+    } else {
+        restore(&info.verbatim)
     };
     out.framework_id = Some(ids::framework_id_to_v1(&info.framework_id));
     allocate(&mut out.resources, &info.resources);

@@ -25,9 +25,9 @@ pub fn is_open_at(ip: IpAddr) -> bool {
     is_beyond_loopback(ip) && security::mode() < Mode::Secure
 }
 
-/// The `fix` for masters and agents.
-pub const FIREWALL: &str = "Let a firewall admit only hosts that you trust, or make the cluster secure: a new one \
-         with `tepui init`, this one with `tepui security enable`";
+/// The advice that masters and agents pass to [`warn`].
+pub const FIREWALL: &str = "Let a firewall admit only hosts that you trust, or make the cluster \
+    secure: a new one with `tepui init`, this one with `tepui security enable`";
 
 /// Logs a warning if `ip` is not a loopback address, unless the process is secure.
 pub fn warn(ip: IpAddr, fix: &str) {

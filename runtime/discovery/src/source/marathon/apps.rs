@@ -26,7 +26,7 @@ fn nullable<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(
     Option::deserialize(from).map(Option::unwrap_or_default)
 }
 
-/// An application as the API lists it. Its tasks can be many, so they do not become a tree of
+/// An app as the API lists it. Its tasks can be many, so they do not become a tree of
 /// values.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -39,7 +39,7 @@ struct ListedApp {
     definition: Map<String, Value>,
 }
 
-/// An application with its definition read.
+/// An app with its definition read.
 struct Application {
     id: String,
     shown: Shown,
@@ -98,7 +98,7 @@ struct HealthResult {
     last_failure: Option<String>,
 }
 
-/// The applications that were read last.
+/// The apps that were read last.
 #[derive(Default)]
 pub struct Apps {
     scheduler: (String, Endpoint),
@@ -115,7 +115,7 @@ impl Apps {
         self.apps = apps.map(|app| (app.id.clone(), app)).collect();
     }
 
-    /// `None` removes the application.
+    /// `None` removes the app.
     pub fn update(&mut self, id: &str, answer: Option<OneApp>) {
         match answer {
             Some(answer) => self.apps.insert(id.to_owned(), self.convert(answer.app)),

@@ -1,4 +1,4 @@
-//! Finds out from server-sent events which applications have changed.
+//! Finds out from server-sent events which apps have changed.
 
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -15,9 +15,9 @@ const TYPES: [&str; 9] = [
     "pod_updated_event",
     "pod_deleted_event",
 ];
-/// If more applications have changed, all are read.
+/// If more apps have changed, all are read.
 const APPS_MAX: usize = 1_000;
-/// The rest of a longer line is skipped, and all applications are read.
+/// The rest of a longer line is skipped, and all apps are read.
 const LINE_BYTES_MAX: usize = 1 << 20;
 
 pub fn path() -> String {
@@ -38,7 +38,7 @@ impl Default for Changes {
 }
 
 impl Changes {
-    /// The changed applications, unless one request for all `count` applications is faster.
+    /// The changed apps, unless one request for all `count` apps is faster.
     pub fn few_of(self, count: usize) -> Option<BTreeSet<String>> {
         match self {
             Changes::Apps(ids) if ids.len() <= (count / 10).max(16) => Some(ids),

@@ -1,4 +1,4 @@
-//! Reads Marathon's event stream. An event only names an application, which is then read again. So
+//! Reads Marathon's event stream. An event only names an app, which is then read again. So
 //! the order of events does not matter, and events that were missed do no harm.
 
 mod apps;
@@ -21,7 +21,7 @@ use tepui_http::Response;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// All applications are read this often, in case a change has no event.
+/// All apps are read this often, in case a change has no event.
 const REREAD: Duration = Duration::from_secs(30);
 /// The minimum time between two reads.
 const PAUSE: Duration = Duration::from_millis(10);

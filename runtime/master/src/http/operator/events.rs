@@ -324,7 +324,7 @@ async fn write(mut items: mpsc::Receiver<Item>) {
                 listeners.push(listener);
             }
             Item::ClusterEvent(happened, subject) => {
-                tell(&mut listeners, &happened, subject.as_ref())
+                broadcast(&mut listeners, &happened, subject.as_ref());
             }
         }
     }
@@ -344,7 +344,7 @@ fn is_visible(rights: &Rights, happened: &ClusterEvent, subject: Option<&Subject
     }
 }
 
-fn tell(listeners: &mut Vec<Listener>, happened: &ClusterEvent, subject: Option<&Subject>) {
+fn broadcast(listeners: &mut Vec<Listener>, happened: &ClusterEvent, subject: Option<&Subject>) {
     let event = to_v1(happened);
     let mut written: [Option<Bytes>; 2] = [None, None];
     listeners.retain(|listener| {

@@ -54,7 +54,10 @@ fn install(identity: HostIdentity, key: &Key) -> Result<(), CertificateError> {
     let name = identity.name()?.uri();
     let until = identity.validity()?.until;
     let until = secure::time(until);
-    tracing::info!(mode = ?identity.mode, "this process has the certificate of {name}, valid until {until}");
+    tracing::info!(
+        mode = ?identity.mode,
+        "this process has the certificate of {name}, valid until {until}"
+    );
     *INSTALLED.write() = Some(Arc::new(identity));
     Ok(())
 }

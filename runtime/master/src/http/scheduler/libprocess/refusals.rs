@@ -77,12 +77,11 @@ impl Refusals {
 pub(super) fn note(mirror: &Mirror, ip: IpAddr, cause: Cause, detail: &str) -> bool {
     let is_new = mirror.refusals().add((cause, ip), Instant::now());
     let sentence = cause.sentence(ip);
-    match is_new {
-        true => {
-            tracing::warn!(detail, "{sentence}");
-            mirror.add_framework_event(&format!("{sentence}."));
-        }
-        false => tracing::debug!(detail, "{sentence}"),
+    if is_new {
+        tracing::warn!(detail, "{sentence}");
+        mirror.add_framework_event(&format!("{sentence}."));
+    } else {
+        tracing::debug!(detail, "{sentence}");
     }
     is_new
 }
