@@ -80,7 +80,7 @@ JSON
   checked 'a second run changes nothing, with an expired token'
 
   token='' rack=other
-  if run 2 || ! grep -q 'another attributes in .agent.' "$output"; then must 'a setting was ignored'; fi
+  if run 2 || ! grep -q 'different attributes in .agent.' "$output"; then must 'a setting was ignored'; fi
   on 2 sed -i s/rack:r2/rack:other2/ /var/lib/tepui/node/node.toml
   { run 2 && unchanged; } || must 'the setting of node.toml was refused'
   on 2 sed -i s/rack:other2/rack:r2/ /var/lib/tepui/node/node.toml
