@@ -88,7 +88,7 @@ mod tests {
     fn both_forms_are_read() {
         let found = |text: &str| {
             let allowed: Result<AllowedDevices, _> = text.parse();
-            let devices = allowed?.devices;
+            let devices = allowed.map_err(|error| error.to_string())?.devices;
             let devices: Vec<_> = devices.iter().map(Device::to_string).collect();
             Ok::<_, String>(devices.join("; "))
         };

@@ -223,9 +223,9 @@ impl Containers {
         let name = name_of(launch, &task.task_id, true);
         let nested = Nested::new(self.clone());
         nested.forget_ended(&name);
-        let entered = nested.enter(&name, (stop, Arc::default()), || {
+        let entered = nested.enter(&name, stop, Arc::default(), || {
             let prepared = self.make_inner(launch, task, kind, stop)?;
-            let (outer, network) = self.surroundings(launch)?;
+            let (outer, network) = self.shared_group_and_network(launch)?;
             let around = self.settings().work_dir.sandbox(launch);
             let share = own_share(task, kind);
             let order = Order {
@@ -358,7 +358,7 @@ impl Containers {
 
     /// The cgroup and the network namespace that the tasks of a task group executor share. They are
     /// created for the first task.
-    fn surroundings(
+    fn shared_group_and_network(
         &self,
         launch: &ContainerLaunch,
     ) -> Result<(Option<Group>, Option<PathBuf>), String> {

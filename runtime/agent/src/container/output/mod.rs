@@ -19,7 +19,8 @@ mod rotate;
 mod watch;
 
 pub use kept::{Kept, Piece};
-pub use limits::{Limit, Rotation, parse_old_files, parse_size};
+pub use limits::{Limit, Rotation};
+pub(crate) use limits::{parse_old_files, parse_size};
 pub use rotate::is_supported;
 
 pub(super) use kept::end_of;

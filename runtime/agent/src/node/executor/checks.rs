@@ -185,7 +185,7 @@ impl Checks {
                         Seen::Answered(status),
                         format!("{address} returned status {status}"),
                     ),
-                    Err(error) => (Seen::Nothing, error),
+                    Err(error) => (Seen::Nothing, error.to_string()),
                 }
             }
             CheckMethod::Tcp { address } => {
