@@ -60,7 +60,10 @@ impl Draft<'_> {
                 .iter()
                 .filter(|dependency| !self.has_app(dependency) && !self.has_group(dependency));
             unknown.map(move |dependency| {
-                format!("{id}: its dependency {dependency} does not exist, so it does not wait for that.")
+                format!(
+                    "{id}: its dependency {dependency} does not exist, so it does not wait for \
+                     that."
+                )
             })
         })
     }

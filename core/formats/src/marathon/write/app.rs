@@ -240,7 +240,7 @@ fn policies(json: &mut Object<'_>, app: &App) {
         json.object("residency", |json| {
             json.put("relaunchEscalationTimeoutSeconds", 3600);
             json.put("taskLostBehavior", "WAIT_FOREVER");
-        })
+        });
     } else {
         json.null("residency");
     }
