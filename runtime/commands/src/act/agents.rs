@@ -195,7 +195,7 @@ pub fn drain(session: &mut Session<'_, '_>, flags: &Drain) -> Result<(), Failure
     let consent = flags.agents.consent;
     let limit = flags.timeout.unwrap_or(MOVES_TIMEOUT);
     let is_made = if flags.start_first {
-        start_first(session, ids(&agents), &act, consent, limit)?
+        start_first(session, &ids(&agents), &act, consent, limit)?
     } else {
         change(session, &act, consent)?
     };

@@ -79,9 +79,9 @@ impl ContainerFlags {
             ..ContainerInfo::default()
         };
         if is_docker {
-            self.describe_docker(&mut container, &networks)
+            self.describe_docker(&mut container, &networks);
         } else {
-            container.mesos = self.docker_image.as_deref().map(own_image)
+            container.mesos = self.docker_image.as_deref().map(own_image);
         }
         // The master and agent already have the ids, so the required fields can stay empty.
         let described = TaskInfo {

@@ -130,7 +130,7 @@ fn effects(
 /// user confirmed.
 pub fn start_first(
     session: &mut Session<'_, '_>,
-    agents: Vec<String>,
+    agents: &[String],
     drain: &Act,
     consent: Consent,
     timeout: Duration,
@@ -138,7 +138,7 @@ pub fn start_first(
     let plain: Preview = send(session, drain, "", true)?;
     let mut services = Service::all(session)?;
     let survey = Survey::read(session, &mut services)?;
-    let (mut effects, fits) = effects(survey, &services, &agents);
+    let (mut effects, fits) = effects(survey, &services, agents);
     // From this sentence on, the master's preview does not depend on the tasks.
     let rest = plain.effects.into_iter();
     effects.extend(rest.skip_while(|effect| !effect.starts_with("No new tasks")));
@@ -159,10 +159,10 @@ pub fn start_first(
          reactivate the agents, as in `{advice}`"
     );
     let deactivate = Act::Deactivate {
-        agents: agents.clone(),
+        agents: agents.to_vec(),
     };
     send::<Done>(session, &deactivate, "", false)?;
-    let moved = move_all(session, &mut services, &agents, end);
+    let moved = move_all(session, &mut services, agents, end);
     moved.map_err(|why| advised(&why, &advice))?;
     let drained: Done = send(session, drain, "", false)?;
     done(session, consent, &drained.done).map(|()| true)

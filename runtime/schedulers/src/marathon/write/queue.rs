@@ -17,9 +17,9 @@ pub fn entry(json: &mut Object<'_>, entry: &QueueEntry, with_offers: bool, with_
     });
     json.put("since", Timestamp(why.since));
     if entry.definition.app.pod.is_some() && !with_tepui {
-        json.object("pod", |json| pod::definition(json, &entry.definition))
+        json.object("pod", |json| pod::definition(json, &entry.definition));
     } else {
-        json.object("app", |json| app::queued(json, &entry.definition))
+        json.object("app", |json| app::queued(json, &entry.definition));
     }
     json.object("processedOffersSummary", |json| {
         json.put("processedOffersCount", why.processed_offers);
