@@ -56,7 +56,7 @@ fn test(request: &Request) -> Result<bool, String> {
     };
     let outcomes = run::all(tests, request.jobs, &program.beside("test-output"))?;
 
-    // Without this list, the summary only lacks the advice what to install.
+    // The list is optional: without it, the summary cannot suggest packages to install.
     let debian = fs::read_to_string(workspace.root.join(".ci/packages")).unwrap_or_default();
     print!("{}", summary::details(&outcomes, &debian));
     println!(

@@ -14,8 +14,8 @@ use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 use std::{env, thread};
 
-/// Beside these, only pure tests run. The first needs the cores for a busy leader's heartbeats, and
-/// the second takes them from all others.
+/// Only pure tests run beside these two. The first needs the cores for a busy leader's heartbeats,
+/// and the second takes the cores from all other tests.
 const ALONE: [&str; 2] = ["no_client_can_depose_the_leader", "a_fork_bomb_is_ended"];
 
 /// A test that runs for longer is killed. The slowest needs a few minutes on a busy host.
@@ -29,7 +29,7 @@ pub struct Test {
     pub name: String,
     pub command: Command,
     pub is_pure: bool,
-    /// Must be in the output, because a test could end its process early with the status 0.
+    /// Text that the output must contain, because a test could exit early with the status 0.
     pub success: &'static str,
 }
 

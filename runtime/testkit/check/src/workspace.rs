@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::{env, fs};
 
-/// Selected beside all other packages, so that dependencies get the same features in every
-/// selection and are built only once.
+/// The package that is built with every selection, so that dependencies always get the same
+/// features and are built only once.
 const FEATURES: &str = "tepui-features";
 
 /// The build yields to the user's other programs, but not to the lints of `.ci/run`.
@@ -75,7 +75,8 @@ impl Workspace {
         if selected.is_empty() {
             selected.extend(&self.packages);
         }
-        // Only a program with the name `host` can differ from the others of its package.
+        // Only a test program named `host` can have other requirements than the rest of its
+        // package.
         selected.retain(|package| {
             let kinds = ["", "host"].map(|program| self.needs(package, program));
             kinds.into_iter().any(|kind| request.includes(kind))
@@ -91,7 +92,7 @@ impl Workspace {
         Needs::of(directory.unwrap_or(&package.directory), program)
     }
 
-    /// Cargo with these words, for these packages.
+    /// A cargo command with the arguments `words`, for these packages.
     fn cargo_for(&self, niceness: u8, words: &str, packages: &[&Package]) -> Command {
         let mut cargo = cargo(niceness, words);
         let features = self.packages.iter().find(|known| known.name == FEATURES);
@@ -237,8 +238,7 @@ fn text_after(message: &str, start: &str) -> Option<String> {
     }
 }
 
-/// Whether a source in this directory can have a doc test. What cannot be read counts as having
-/// one.
+/// Whether a source in this directory can contain a doc test. Unreadable files are assumed to.
 fn has_examples(path: &Path) -> bool {
     if let Ok(mut entries) = fs::read_dir(path) {
         return entries.any(|entry| entry.map_or(true, |entry| has_examples(&entry.path())));
