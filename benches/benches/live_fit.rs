@@ -1,6 +1,5 @@
 //! Measures how long it takes to compute what fits on a large cluster with 10,000 agents and
-//! 100,000 tasks, including the time to read the file of its master's `/state`. The goal is half a
-//! second.
+//! 100,000 tasks, including the time to read the file of its master's `/state`.
 
 use criterion::Criterion;
 use std::fmt::Write as _;
@@ -67,11 +66,11 @@ fn state() -> PathBuf {
             r#"{comma}{{"id":"f-{framework}","name":"marathon-{framework}","tasks":[{tasks}],
 "completed_tasks":[],"executors":[]}}"#
         )
-        .expect("texts take everything");
+        .expect("writing to a string cannot fail");
     }
     text += r#"],"completed_frameworks":[]}"#;
     let path = std::env::temp_dir().join(format!("tepui-live-fit-{}.json", std::process::id()));
-    std::fs::write(&path, text).expect("the directory for temporary files takes a file");
+    std::fs::write(&path, text).expect("the temporary directory is writable");
     path
 }
 

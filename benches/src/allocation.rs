@@ -65,14 +65,6 @@ pub const MESOS_DECLINED_FOREVER: &[(usize, usize, f64)] = &[(10_000, 1_000, 465
 /// frameworks, milliseconds).
 pub const MESOS_ADD_AGENTS: &[(usize, usize, f64)] = &[(10_000, 1_000, 9_700.0)];
 
-/// The goal for a full cycle of 10,000 agents and 1,000 frameworks: how many times faster than
-/// Mesos it should be.
-pub const GOAL_TIMES_LESS: f64 = 100.0;
-/// The goal for a cycle in which nothing has changed since the last one, in milliseconds.
-pub const GOAL_UNCHANGED_MS: f64 = 0.1;
-/// The goal for a full cycle of 50,000 agents and 1,000 frameworks, in milliseconds.
-pub const GOAL_LARGE_MS: f64 = 10.0;
-
 /// The time of Mesos for a full cycle, in milliseconds; `None` if it was not measured.
 #[must_use]
 pub fn mesos_offered_ms(agents: usize, frameworks: usize, role_each: bool) -> Option<f64> {

@@ -1,4 +1,4 @@
-//! The goals of the Criterion benchmarks, and measured values of other systems to compare with.
+//! Scenarios for the Criterion benchmarks, and measurements of other systems to compare with.
 
 pub mod allocation;
 pub mod sim_speed;

@@ -44,8 +44,8 @@ three_web_instances_answer() {
   [ "$count" = 3 ]
 }
 
-# `status` says "No faults" instead if it also has a note, such as a recently failed task.
-says_well() { grep -qE '^(All is well|No faults)' <<<"$1"; }
+# `status` says "No problems" instead if it also has a note, such as a recently failed task.
+says_well() { grep -qE '^(All is well|No problems)' <<<"$1"; }
 
 status_is_well() {
   local status

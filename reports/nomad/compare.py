@@ -47,15 +47,15 @@ ROWS = {
 def cluster(kind: type[System], binary: Path, timeout: int | None) -> Iterator[System]:
     print(f"{time.strftime('%T')} {kind.__name__}", file=sys.stderr)
     # The path must be short: Nomad creates a Unix socket deep inside it.
-    folder = binary.with_suffix(".d")
-    folder.mkdir(mode=0o755)
-    system = kind(binary, folder, timeout)
+    directory = binary.with_suffix(".d")
+    directory.mkdir(mode=0o755)
+    system = kind(binary, directory, timeout)
     try:
         system.start_servers()
         system.start_agent(0)
         yield system
     except Exception:
-        for log in sorted(folder.glob("*.log")):
+        for log in sorted(directory.glob("*.log")):
             print(f"== {log.name}", *log.read_text().splitlines()[-8:], sep="\n", file=sys.stderr)
         raise
     finally:
@@ -163,7 +163,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("tepui", type=Path, help="a release build of Tepui")
     parser.add_argument("nomad", type=Path, help="Nomad's binary")
-    parser.add_argument("--out", type=Path, default=PUBLISHED, help="another folder; no headline")
+    parser.add_argument("--out", type=Path, default=PUBLISHED, help="write only the report, here")
     parser.add_argument("--tasks", type=int, default=20, help="tasks that start at once, 1 to 100")
     parser.add_argument("--seconds", type=int, default=235, help="add rounds while they fit in it")
     flags = parser.parse_args()

@@ -59,12 +59,12 @@ def output(*command: str | Path) -> str:
 class System(ABC):
     """One cluster: three servers, and agents that are numbered from 0."""
 
-    # The control groups that the agents create for tasks.
+    # The cgroups that the agents create for tasks.
     task_groups: tuple[str, ...]
 
-    def __init__(self, binary: Path, folder: Path, timeout: int | None) -> None:
-        self.binary, self.folder, self.timeout = binary, folder, timeout
-        self.prefix = f"{folder.parent.name}-{binary.name}"
+    def __init__(self, binary: Path, directory: Path, timeout: int | None) -> None:
+        self.binary, self.directory, self.timeout = binary, directory, timeout
+        self.prefix = f"{directory.parent.name}-{binary.name}"
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
         self.starts: Samples = defaultdict(list)
         self.inbox = socket.socket(type=socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
@@ -94,14 +94,14 @@ class System(ABC):
     def spawn(self, name: str, role: str, *arguments: object) -> None:
         group = CGROUPS / "cpuacct" / f"{self.prefix}-{role}"
         group.mkdir(exist_ok=True)
-        # Mounts stay in the daemon's own namespace, so deleting the folder cannot follow one.
+        # Mounts stay in the daemon's own namespace, so deleting the directory cannot follow one.
         script = f'echo 0 >{group}/cgroup.procs && exec unshare --mount "$0" "$@"'
-        variables = {"PATH": os.environ["PATH"], "HOME": self.folder, "TMPDIR": self.folder}
-        with (self.folder / f"{name}.log").open("w") as log:
+        variables = {"PATH": os.environ["PATH"], "HOME": self.directory, "TMPDIR": self.directory}
+        with (self.directory / f"{name}.log").open("w") as log:
             self.processes[name] = subprocess.Popen(
                 ["sh", "-c", script, self.binary, *map(str, arguments)],
                 env={key: str(value) for key, value in variables.items()},
-                cwd=self.folder, stdout=log, stderr=log, start_new_session=True,
+                cwd=self.directory, stdout=log, stderr=log, start_new_session=True,
             )
 
     def groups(self, controller: str = "cpuacct", role: str = "*") -> list[Path]:
@@ -193,14 +193,14 @@ class System(ABC):
 
         def deleted() -> bool:
             for group in self.groups("*"):
-                for folder, _, _ in os.walk(group, topdown=False):
-                    os.rmdir(folder)
+                for directory, _, _ in os.walk(group, topdown=False):
+                    os.rmdir(directory)
             return True
 
         wait_for("the end of all processes", ended, 20)
-        wait_for("the removal of control groups", deleted, 20)
+        wait_for("the removal of cgroups", deleted, 20)
         self.inbox.close()
-        shutil.rmtree(self.folder)
+        shutil.rmtree(self.directory)
 
 
 class Tepui(System):
@@ -213,8 +213,8 @@ class Tepui(System):
         for n in SERVERS:
             self.spawn(
                 f"master{n}", "servers", "master", f"--id={n + 1}", f"--port={5050 + n}",
-                f"--masters={members}", f"--work_dir={self.folder}/master{n}",
-                f"--state_dir={self.folder}/state{n}", *(pings if self.timeout else []),
+                f"--masters={members}", f"--work_dir={self.directory}/master{n}",
+                f"--state_dir={self.directory}/state{n}", *(pings if self.timeout else []),
             )
         for n in SERVERS:
             common = [f"--master={self.masters}", "--mesos_user=nobody"]
@@ -223,10 +223,11 @@ class Tepui(System):
         wait_for("Tepui's leaders", self.leaders)
 
     def start_agent(self, number: int) -> None:
-        folder = self.folder / f"agent{number}"
+        directory = self.directory / f"agent{number}"
         self.spawn(
-            folder.name, "agents", "agent", f"--master={self.masters}", f"--port={5060 + number}",
-            f"--work_dir={folder}", f"--runtime_dir={folder}-run", "--containerizers=mesos",
+            directory.name, "agents", "agent", f"--master={self.masters}",
+            f"--port={5060 + number}",
+            f"--work_dir={directory}", f"--runtime_dir={directory}-run", "--containerizers=mesos",
             f"--cgroups_root={self.task_groups[number]}", "--resources=cpus:100;mem:16000",
             "--cgroups_favordynmods=false",  # That option of the host would outlast the run.
         )
@@ -267,9 +268,9 @@ class Nomad(System):
     def configure(self, name: str, role: str, port: int, settings: dict[str, Any]) -> None:
         ports = {"http": port, "rpc": port + 100, "serf": port + 200}
         consul = ["auto_advertise", "server_auto_join", "client_auto_join"]
-        file = self.folder / f"{name}.json"
+        file = self.directory / f"{name}.json"
         file.write_text(json.dumps(settings | {
-            "name": name, "data_dir": str(self.folder / name), "bind_addr": "127.0.0.1",
+            "name": name, "data_dir": str(self.directory / name), "bind_addr": "127.0.0.1",
             "ports": ports, "advertise": dict.fromkeys(ports, "127.0.0.1"),
             "disable_update_check": True, "consul": dict.fromkeys(consul, False),
         }))
@@ -290,7 +291,7 @@ class Nomad(System):
         programs = ["/bin/bash", "/bin/sleep"]
         libraries = set(re.findall(r"\s(/\S+) \(", output("ldd", *programs)))
         chroot = {
-            shutil.copy(path, f"{self.folder}/chroot{number}{path.replace('/', '-')}"): path
+            shutil.copy(path, f"{self.directory}/chroot{number}{path.replace('/', '-')}"): path
             for path in [*programs, *libraries, "/etc/passwd", "/etc/group"]
         }
         lookups = "consul,vault,env_aws,env_azure,env_digitalocean,env_gce"

@@ -1,12 +1,12 @@
-//! Makes all published reports, one after another. A report that describes the checkout's code
-//! already is not made again, so the same command resumes after an interruption.
+//! Generates all published reports, one at a time. A report that is current for the checkout's
+//! code is skipped, so the same command resumes after an interruption.
 
-use crate::commands::containers::cost::FORMER;
+use crate::commands::containers::cost::BASELINE_VARIABLE;
 use crate::commands::frameworks::SPARK_HOME;
-use crate::commands::{Error, at, target_directory};
+use crate::commands::{Error, LAUNCH_DRIVER, OPENB, at, external_input, target_directory};
 use crate::page::commit_of;
 use crate::setup::{PUBLISHED, Setup, is_current, uncommitted};
-use Need::{Binary, Former, Optimised, Root, Shared};
+use Requirement::{Baseline, Binary, External, Optimised, Root, Spark};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use std::fs;
@@ -15,13 +15,13 @@ use std::process::Command;
 use std::time::Instant;
 use tepui_render::Table;
 
-/// Which reports to make.
+/// Which reports to generate.
 #[derive(Args, Debug)]
 pub struct Selection {
     /// Only these reports, in this order [default: all, the short and most quoted ones first].
     #[arg(value_parser = PossibleValuesParser::new(REPORTS.map(|report| report.name)))]
     reports: Vec<String>,
-    /// Also make reports that are current.
+    /// Also regenerate reports that are current.
     #[arg(long)]
     again: bool,
     /// Only show which reports are current, what they need and about how long they take.
@@ -33,92 +33,99 @@ pub struct Selection {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Need {
-    /// It measures `tepui`, so this program need not be optimised.
+enum Requirement {
+    /// The report measures `tepui`, so this program need not be optimised.
     Binary,
-    /// It runs the measured code in this program.
+    /// The report runs the measured code in this program.
     Optimised,
     Root,
-    /// It compares `tepui` with another binary.
-    Former,
-    /// Files of other projects, which are not in the repository.
-    Shared(&'static str),
+    /// The report compares `tepui` with another binary.
+    Baseline,
+    /// The report reads this directory of `$TEPUI_SHARED`, which is not part of the repository.
+    External(&'static str),
+    /// The report runs Spark, which `.ci/tools` installs.
+    Spark,
 }
 
 #[derive(Clone, Copy)]
 struct Entry {
     name: &'static str,
-    /// An estimate for two cores, without builds.
+    /// The estimated run time on two cores, without builds.
     minutes: u32,
-    needs: &'static [Need],
+    requires: &'static [Requirement],
 }
 
-const fn entry(name: &'static str, minutes: u32, needs: &'static [Need]) -> Entry {
+const fn entry(name: &'static str, minutes: u32, requires: &'static [Requirement]) -> Entry {
     Entry {
         name,
         minutes,
-        needs,
+        requires,
     }
 }
-
-const OPENB: Need = Shared("../shared/traces/openb");
 
 const REPORTS: [Entry; 23] = [
     entry("failover", 1, &[Binary]),
     entry("append", 1, &[Binary]),
-    entry("launch", 2, &[Binary, Shared("../shared/bench")]),
+    entry("launch", 2, &[Binary, External(LAUNCH_DRIVER)]),
     entry("speed", 1, &[Binary]),
     entry("tasks", 2, &[Binary]),
     entry("recording", 3, &[Binary]),
     entry("containers", 3, &[Binary, Root]),
-    entry("launch-cost", 6, &[Binary, Root, Former]),
+    entry("launch-cost", 6, &[Binary, Root, Baseline]),
     entry("state", 2, &[Binary]),
     entry("schedulers", 3, &[Binary]),
-    entry("frameworks", 3, &[Binary, Shared(SPARK_HOME)]),
+    entry("frameworks", 3, &[Binary, Spark]),
     entry("rehearsal", 3, &[Binary]),
     entry("security", 10, &[Binary]),
-    entry("planning", 1, &[Optimised, OPENB]),
+    entry("planning", 1, &[Optimised, External(OPENB)]),
     entry("plan-sizes", 4, &[Binary]),
     entry("allocation", 6, &[]),
     entry("clusters", 6, &[Binary]),
     entry("kills", 7, &[Binary, Root]),
     entry("timings", 3, &[Binary, Root]),
     entry("swarm", 15, &[Binary]),
-    entry("agent-order", 15, &[Optimised, OPENB]),
+    entry("agent-order", 15, &[Optimised, External(OPENB)]),
     entry("soak", 30, &[Binary]),
     entry(MUTANTS, 120, &[]),
 ];
 
-/// This report resumes by itself, bug by bug, and keeps the earlier results of other bugs.
+/// This report resumes on its own, bug by bug, and keeps the earlier results of other bugs.
 const MUTANTS: &str = "mutants";
 
 impl Entry {
-    /// Why the report is not made now. `None` if it is.
+    /// Why the report is skipped, or `None` if it should be generated.
     fn reason_to_skip(&self, out: &Path, again: bool) -> Option<String> {
         let text = fs::read_to_string(out.join(format!("{}.md", self.name))).unwrap_or_default();
         if !again && self.name != MUTANTS && commit_of(&text).is_some_and(is_current) {
             return Some(String::from("current"));
         }
-        self.needs.iter().find_map(|need| match need {
-            Root if !nix::unistd::geteuid().is_root() => Some(String::from("skipped: needs root")),
-            Former if std::env::var_os(FORMER).is_none() => Some(format!(
-                "skipped: needs the path of an earlier tepui in {FORMER}"
-            )),
-            Shared(path) if !Path::new(path).exists() => Some(format!(
-                "skipped: needs {path}, which is not part of the repository"
-            )),
-            _ => None,
-        })
+        self.requires
+            .iter()
+            .find_map(|requirement| match requirement {
+                Root if !nix::unistd::geteuid().is_root() => {
+                    Some(String::from("skipped: requires root"))
+                }
+                Baseline if std::env::var_os(BASELINE_VARIABLE).is_none() => Some(format!(
+                    "skipped: requires the path of an earlier tepui in {BASELINE_VARIABLE}"
+                )),
+                External(name) if !external_input(name).exists() => Some(format!(
+                    "skipped: requires $TEPUI_SHARED/{name}; see reports/README.md"
+                )),
+                Spark if !Path::new(SPARK_HOME).exists() => Some(format!(
+                    "skipped: requires Spark in {SPARK_HOME}; run .ci/tools to install it"
+                )),
+                _ => None,
+            })
     }
 
     fn command(&self, selection: &Selection, setup: &Setup) -> Result<Command, Error> {
         let mut command = Command::new(std::env::current_exe()?);
-        if self.needs.contains(&Optimised) && cfg!(debug_assertions) {
+        if self.requires.contains(&Optimised) && cfg!(debug_assertions) {
             command = Command::new("cargo");
             command.args(["run", "--release", "-p", "tepui-reports", "--"]);
         }
         command.arg(self.name).args(&selection.flags);
-        if self.needs.contains(&Binary) {
+        if self.requires.contains(&Binary) {
             command.arg("--binary").arg(setup.tepui()?);
             command.args(
                 setup
@@ -171,21 +178,22 @@ impl Entry {
     }
 }
 
-/// Makes the selected reports, and prints what became of each.
+/// Generates the selected reports, and prints the outcome of each.
 ///
 /// # Errors
-/// If the checkout has uncommitted changes, or a report fails. The other reports are still made.
+/// If the checkout has uncommitted changes, or a report fails. The other reports still run.
 pub fn run(selection: &Selection, setup: &Setup) -> Result<(), Error> {
     if !selection.flags.is_empty() && selection.reports.len() != 1 {
         let flags = selection.flags.join(" ");
         return Err(Error(format!(
-            "'{flags}' needs exactly one report: all NAME -- {flags}"
+            "'{flags}' requires exactly one report: all NAME -- {flags}"
         )));
     }
     let named = |name: &String| REPORTS.into_iter().find(|report| report.name == name);
-    let reports: Vec<Entry> = match selection.reports.is_empty() {
-        true => REPORTS.to_vec(),
-        false => selection.reports.iter().filter_map(named).collect(),
+    let reports: Vec<Entry> = if selection.reports.is_empty() {
+        REPORTS.to_vec()
+    } else {
+        selection.reports.iter().filter_map(named).collect()
     };
     let out = &setup.flags.out;
     if !selection.list {
@@ -217,17 +225,17 @@ pub fn run(selection: &Selection, setup: &Setup) -> Result<(), Error> {
         table.row([name.to_owned(), minutes.to_string(), state]);
     }
     print!("{}", table.plain());
-    match failed.is_empty() {
-        true => Ok(()),
-        false => Err(Error(format!("not made: {}", failed.join(", ")))),
+    if failed.is_empty() {
+        return Ok(());
     }
+    Err(Error(format!("not made: {}", failed.join(", "))))
 }
 
 /// A published figure must come from code that a reader can check out.
 fn refuse_uncommitted(out: &Path) -> Result<(), Error> {
     let Some(changes) = uncommitted() else {
         return Err(Error(String::from(
-            "git finds no checkout here: run this in its root",
+            "not a git checkout: run this command in the root of the repository",
         )));
     };
     let resolved = |path: &Path| path.canonicalize().or_else(|_| std::path::absolute(path));

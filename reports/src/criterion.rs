@@ -52,7 +52,7 @@ struct Interval {
 ///
 /// # Errors
 /// If the directory or a file in it cannot be read, or is not from Criterion.
-pub fn estimates(directory: &Path, prefix: &str) -> Result<Vec<Estimate>, String> {
+pub(crate) fn estimates(directory: &Path, prefix: &str) -> Result<Vec<Estimate>, String> {
     let mut found = Vec::new();
     let mut directories = vec![directory.to_owned()];
     while let Some(directory) = directories.pop() {

@@ -22,7 +22,7 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Makes all reports that are not current. After an interruption, it resumes.
+    /// Generates all reports that are out of date. Run it again to resume after an interruption.
     All(all::Selection),
     /// Compares the orders in which agents are offered, on tasks that come and go.
     AgentOrder(agent_order::Options),
@@ -32,7 +32,7 @@ enum Command {
     Append(append::Options),
     /// Simulates two large clusters, and measures the CPU time and the memory.
     Clusters,
-    /// Measures the time to start containers, what they cost, and how well they are separated.
+    /// Measures the time to start containers, what they cost, and how well they are isolated.
     Containers(containers::Options),
     /// The task of `containers` that answers requests.
     #[command(hide = true)]
@@ -41,7 +41,7 @@ enum Command {
     Failover(failover::Options),
     /// Measures what Tepui adds to the start of Spark, and how soon Spark finds a new leader.
     Frameworks(frameworks::Options),
-    /// Runs thousands of containers, and kills at random what belongs to them.
+    /// Runs thousands of containers, and kills their processes at random.
     Kills(kills::Options),
     /// Launches tasks through the scheduler API, and compares the speed with that of Mesos.
     Launch(launch::Options),
@@ -49,22 +49,22 @@ enum Command {
     LaunchCost(containers::cost::Options),
     /// Plants each bug of `sim/mutants` in a scratch copy and counts the seeds until it is found.
     Mutants(mutants::Options),
-    /// Measures the planner on a published trace, and checks its goals.
+    /// Measures the planner on a published trace.
     Planning(planning::Options),
     /// Measures what the flight recorder costs a busy master.
     Recording(recording::Options),
-    /// Measures every command of the planner on 500 and 5,000 hosts, and checks their goals.
+    /// Measures every command of the planner on 500 and 5,000 hosts.
     PlanSizes(plan_sizes::Options),
-    /// Measures how soon rehearsals answer, and checks their goals.
+    /// Measures how long rehearsals take.
     Rehearsal(rehearsal::Options),
-    /// Measures the schedulers of services and of jobs, and checks their goals.
+    /// Measures the schedulers of services and of jobs.
     Schedulers(schedulers::Options),
-    /// Measures what TLS and rights cost, and how long a host takes to join.
+    /// Measures what TLS and permission checks cost, and how long a host takes to join.
     Security(security::Options),
-    /// Injects random faults into a real cluster, checks what it promises, and measures how long it
+    /// Injects random faults into a real cluster, checks its invariants, and measures how long it
     /// takes to recover.
     Soak(soak::Options),
-    /// Measures how many events the simulator handles a second.
+    /// Measures how many events the simulator handles per second.
     Speed(speed::Options),
     /// Measures how long it takes to read the state of a large cluster, and how much this delays
     /// other calls.

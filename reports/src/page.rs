@@ -1,6 +1,7 @@
 //! A report with text, tables and plots, written as Markdown, SVG, PNG and one HTML page.
 
 use crate::commands::{Error, at};
+use crate::repeat;
 use crate::setup::{Setup, host};
 use std::fmt::Write as _;
 use std::path::Path;
@@ -48,7 +49,7 @@ impl Report {
         self.parts.push(Part::Table(table));
     }
 
-    /// Adds a plot. Its files are called `name`.
+    /// Adds a plot. `name` is the stem of its `.svg` and `.png` files.
     pub fn plot(&mut self, name: &str, plot: Plot) {
         self.parts.push(Part::Plot {
             name: name.to_owned(),
@@ -56,7 +57,7 @@ impl Report {
         });
     }
 
-    /// Adds a plot with one bar for each name and value. `unit` is that of the values.
+    /// Adds a plot with one bar for each name and value. `unit` labels the axis of the values.
     pub fn bars(&mut self, name: &str, title: &str, unit: &str, bars: Vec<(String, f64)>) {
         let title = title.to_owned();
         let x = unit.to_owned();
@@ -65,17 +66,18 @@ impl Report {
         self.plot(name, Plot { title, x, y, shape });
     }
 
-    /// Writes `NAME.md`, `NAME.html` and each plot's `.svg` and `.png`. The conditions are
-    /// added at the end.
+    /// Writes `NAME.md`, `NAME.html` and each plot's `.svg` and `.png`. The conditions and
+    /// the instructions for repeating the report are added at the end.
     ///
     /// # Errors
     /// If a file cannot be written, or a plot cannot be drawn.
     pub fn write(&self, setup: &Setup, name: &str) -> Result<(), Error> {
         let mut conditions = Table::new(&["measured under", ""]);
         let profile = self.profile.map_or_else(|| setup.profile(), String::from);
-        let commit = match setup.commit.ends_with('+') {
-            true => format!("{} (with uncommitted changes)", setup.commit),
-            false => setup.commit.clone(),
+        let commit = if setup.commit.ends_with('+') {
+            format!("{} (with uncommitted changes)", setup.commit)
+        } else {
+            setup.commit.clone()
         };
         for (condition, value) in [
             ("commit", commit),
@@ -115,6 +117,21 @@ impl Report {
             }
         }
         let command = command(std::env::args().skip(1));
+        let cargo = command.replacen(
+            "tepui-reports",
+            "cargo run --release -p tepui-reports --",
+            1,
+        );
+        let _ = write!(markdown, "## {}\n\n", repeat::HEADING);
+        let _ = write!(markdown, "{}\n\n", repeat::INTRODUCTION);
+        let _ = write!(markdown, "```sh\n{cargo}\n```\n\n");
+        page.markup(&format!("<h2>{}</h2>", repeat::HEADING));
+        page.text(repeat::INTRODUCTION);
+        page.command(&cargo);
+        for text in repeat::requirements(name) {
+            let _ = write!(markdown, "{text}\n\n");
+            page.text(text);
+        }
         let _ = writeln!(markdown, "Made by `{command}`.");
         fs::write(directory.join(format!("{name}.md")), markdown)?;
         let page = page.html(&format!("Made by <code>{}</code>.", escape(&command)));
@@ -131,7 +148,7 @@ pub(crate) fn commit_of(markdown: &str) -> Option<&str> {
     row.split(' ').next()
 }
 
-/// The command that makes the report again, without the flags that name files of this host.
+/// The command that repeats the report, without the flags whose values are paths on this host.
 fn command(mut arguments: impl Iterator<Item = String>) -> String {
     let mut command = String::from("tepui-reports");
     while let Some(argument) = arguments.next() {
@@ -139,7 +156,10 @@ fn command(mut arguments: impl Iterator<Item = String>) -> String {
         let local = [
             "--out",
             "--binary",
+            "--baseline",
             "--former",
+            "--driver",
+            "--trace",
             "--profile",
             "--scratch",
             "--spark",

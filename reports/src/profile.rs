@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
 use tepui_render::Table;
 
-/// The parts of a program: a text to search for in a stack, and the name of the part. A sample
+/// The parts of a program: a string to search for in a stack, and the name of the part. A sample
 /// counts for the first entry that any function of its stack contains. So a part must come before
 /// the parts that call it.
 pub type Parts = &'static [(&'static str, &'static str)];
@@ -51,7 +51,9 @@ impl Profile {
     /// describes the run.
     pub fn show(profile: Option<Profile>, sampled: &str, report: &mut Report) {
         let Some(profile) = profile else {
-            report.text("No profile: that needs perf, its permission, and a binary with symbols.");
+            report.text(
+                "No profile: that requires perf, permission to run it, and a binary with symbols.",
+            );
             return;
         };
         let mut table = Table::new(&["where the time goes", "percent"]);
@@ -60,14 +62,14 @@ impl Profile {
         }
         report.table(table);
         report.text(format!(
-            "Sampled by perf over {sampled}. Of all of it, {:.0} % is spent allocating, freeing \
-             and copying memory.",
+            "Sampled by perf over {sampled}. Of the total time, {:.0} % is spent allocating, \
+             freeing and copying memory.",
             profile.memory
         ));
     }
 }
 
-/// Runs a program to its end and samples it. `None` if `perf` is missing or has no permission.
+/// Runs a program to completion and samples it. `None` if `perf` is missing or has no permission.
 #[must_use]
 pub fn of(program: &Path, arguments: &[&str], parts: Parts, scratch: &Path) -> Option<Profile> {
     std::fs::create_dir_all(scratch).ok()?;
@@ -86,7 +88,7 @@ pub fn of(program: &Path, arguments: &[&str], parts: Parts, scratch: &Path) -> O
     let quiet = record.stdout(Stdio::null()).stderr(Stdio::null());
     quiet.status().ok().filter(ExitStatus::success)?;
     let mut script = Command::new("perf");
-    // To look for inlined functions takes minutes in this large program.
+    // Resolving inlined functions takes minutes in this large program.
     script.args(["script", "--no-inline", "-F", "ip,sym", "-i"]);
     script.arg(&data);
     let stacks = script.stderr(Stdio::null()).output().ok()?;

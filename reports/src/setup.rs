@@ -12,7 +12,7 @@ use std::time::Duration;
 /// The directory of the reports that are committed.
 pub const PUBLISHED: &str = "reports/published";
 
-/// Changed reports do not change the code that was measured.
+/// A git pathspec that excludes the reports, which do not affect the measured code.
 const NOT_PUBLISHED: &str = ":!reports/published";
 
 /// How long the host's load is observed. The kernel counts CPU time in steps of 10 ms.
@@ -40,7 +40,7 @@ pub struct Setup {
     /// The checkout's commit, with a `+` if it has uncommitted changes.
     pub commit: String,
     busy_before: f64,
-    /// Set once a report has asked for the binary.
+    /// The binary to measure, resolved on first use.
     tepui: OnceCell<PathBuf>,
 }
 
@@ -117,12 +117,12 @@ impl Setup {
             (None, Some("debug")) => "dev",
             (None, _) => "unknown",
         };
-        // A binary that was built earlier may be of another commit than the checkout.
+        // A binary that was built earlier may come from a different commit than the checkout.
         format!("{profile}, of the binary `{}`", version_of(binary))
     }
 
     /// How busy the host was before the command, and is now. Call it after the measured processes
-    /// have ended.
+    /// have exited.
     pub(crate) fn load(&self) -> String {
         let before = self.busy_before;
         let after = busy_cores();
@@ -164,7 +164,8 @@ pub(crate) fn commit() -> String {
 }
 
 /// Whether a result of this commit describes the code of the checkout: only reports and guides have
-/// changed since. Git knows no commit that ends in `+`, so such a result is never current.
+/// changed since. A commit that ends in `+` is not a valid revision, so such a result is never
+/// current.
 pub(crate) fn is_current(commit: &str) -> bool {
     git(&[
         "diff",
@@ -178,7 +179,7 @@ pub(crate) fn is_current(commit: &str) -> bool {
     .is_some()
 }
 
-/// Processor, cores, memory and kernel.
+/// Describes this host's processor, cores, memory and kernel.
 pub(crate) fn host() -> String {
     let value = |file: &str, key: &str| {
         let text = fs::read_to_string(file).unwrap_or_default();

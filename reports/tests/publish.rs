@@ -30,8 +30,6 @@ impl Checkout {
         checkout.commit();
         Some(checkout)
     }
-
-    /// The checkout is one level down, so that it has no `../shared`.
     fn path(&self, name: &str) -> PathBuf {
         self.0.path().join("checkout").join(name)
     }
@@ -109,6 +107,7 @@ fn a_report_is_made_again_only_when_the_code_has_changed() {
         "| host |",
         "| load |",
         "| isolation |",
+        "cargo run --release -p tepui-reports -- allocation --no-measure\n",
     ] {
         assert!(report.contains(part), "{part} in {report}");
     }
@@ -134,7 +133,11 @@ fn a_report_that_fails_or_cannot_run_leaves_the_published_one() {
         return;
     };
     checkout.write("reports/published/schedulers.md", "earlier");
-    checkout.expect(&["all", "launch"], true, "skipped: needs ../shared/bench");
+    checkout.expect(
+        &["all", "launch"],
+        true,
+        "skipped: requires $TEPUI_SHARED/bench",
+    );
     let broken = ["all", "schedulers", "launch", "--binary", "code.rs"];
     checkout.expect(&broken, false, "not made: schedulers\n");
     assert_eq!(checkout.report("schedulers"), "earlier");

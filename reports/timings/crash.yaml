@@ -12,7 +12,7 @@ cluster:
 workload:
   - service: { name: web, instances: 10 }
   - batch: { name: etl, jobs: 40, every: 1s, lasts: [500ms, 2s] }
-  # It never fits, so a new leader always has a framework that accepts offers.
+  # This service never fits, so a new leader always has a framework that accepts offers.
   - service: { name: waiting, instances: 1, resources: "cpus:1000" }
 operations:
   - { at: 44500ms, scale: { service: waiting, instances: 0 } }

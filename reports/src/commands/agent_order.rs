@@ -1,6 +1,6 @@
 //! How the order in which agents are offered affects fragmentation, and how many launches fail.
 
-use super::{Error, SIMULATED, at};
+use super::{Error, OPENB, SIMULATED, at, external_input};
 use crate::{Report, Setup};
 use clap::Args;
 use std::path::PathBuf;
@@ -12,16 +12,14 @@ use tepui_plan_cli::report::agent_order::Compared;
 /// What to compare.
 #[derive(Args, Debug)]
 pub struct Options {
-    /// Machines, as `tepui plan` reads them.
-    #[arg(
-        long,
-        default_value = "../shared/traces/openb/openb_node_list_gpu_node.csv"
-    )]
-    nodes: PathBuf,
-    /// Lists of tasks; each is simulated on its own.
-    #[arg(long, value_delimiter = ',', default_value = TASKS)]
+    /// The list of machines, in a format of `tepui plan` [default:
+    /// `$TEPUI_SHARED/traces/openb/openb_node_list_gpu_node.csv`].
+    #[arg(long)]
+    nodes: Option<PathBuf>,
+    /// Lists of tasks, each simulated separately [default: openb's `default` and `multigpu50`].
+    #[arg(long, value_delimiter = ',')]
     tasks: Vec<PathBuf>,
-    /// Orders of agents.
+    /// The orders in which the allocator offers agents.
     #[arg(long = "agent_order", value_delimiter = ',', default_value = ORDERS)]
     orders: Vec<String>,
     /// Loads, in percent of all GPUs.
@@ -30,20 +28,23 @@ pub struct Options {
     /// How many frameworks share the cluster.
     #[arg(long, default_value_t = 10)]
     frameworks: usize,
-    /// How long tasks run in the mean, in seconds.
+    /// The mean run time of a task, in seconds.
     #[arg(long, default_value_t = 300)]
     mean: u64,
     /// How long a task waits before its launch counts as failed, in seconds.
-    #[arg(long, default_value_t = 30)]
-    patience: u64,
-    /// How many seeds, from 1 on.
+    #[arg(long, alias = "patience", default_value_t = 30)]
+    timeout: u64,
+    /// How many seeds to run, starting at 1.
     #[arg(long, default_value_t = 3)]
     seeds: u64,
 }
 
 const ORDERS: &str = "random,firstfit,bestfit,worstfit,dotprod,gpupacking,fgd";
-const TASKS: &str = "../shared/traces/openb/openb_pod_list_default.csv,\
-                     ../shared/traces/openb/openb_pod_list_multigpu50.csv";
+const NODES: &str = "openb_node_list_gpu_node.csv";
+const TASKS: [&str; 2] = [
+    "openb_pod_list_default.csv",
+    "openb_pod_list_multigpu50.csv",
+];
 
 /// Runs all simulations and writes `agent-order.md`.
 ///
@@ -51,8 +52,14 @@ const TASKS: &str = "../shared/traces/openb/openb_pod_list_default.csv,\
 /// If a list cannot be read, or the name of an order is invalid.
 pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     let mut report = Report::new("Order of agents", SIMULATED);
-    for tasks in &options.tasks {
-        let workload = input::read(&options.nodes, tasks, &Mapping::default())?;
+    let openb = external_input(OPENB);
+    let nodes = options.nodes.clone().unwrap_or_else(|| openb.join(NODES));
+    let mut task_lists = options.tasks.clone();
+    if task_lists.is_empty() {
+        task_lists.extend(TASKS.map(|name| openb.join(name)));
+    }
+    for tasks in &task_lists {
+        let workload = input::read(&nodes, tasks, &Mapping::default())?;
         let all = all(options)?;
         let runs = churn::run_all(&workload, &all, &Budget::default())?;
         let compared = Compared {
@@ -80,7 +87,7 @@ fn all(options: &Options) -> Result<Vec<Churn>, Error> {
                     frameworks: options.frameworks,
                     load_percent: *load_percent,
                     mean_s: options.mean,
-                    patience_s: options.patience,
+                    timeout_s: options.timeout,
                     seed,
                 });
             }

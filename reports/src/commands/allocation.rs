@@ -6,8 +6,8 @@ use crate::{Report, Setup};
 use clap::Args;
 use std::process::Command;
 use tepui_benches::allocation::{
-    GOAL_LARGE_MS, GOAL_TIMES_LESS, GOAL_UNCHANGED_MS, MESOS_ADD_AGENTS, MESOS_DECLINED_FOREVER,
-    MESOS_FILTERED, MESOS_OFFERED, MESOS_USED, mesos_ms, mesos_offered_ms,
+    MESOS_ADD_AGENTS, MESOS_DECLINED_FOREVER, MESOS_FILTERED, MESOS_OFFERED, MESOS_USED, mesos_ms,
+    mesos_offered_ms,
 };
 use tepui_render::{Plot, Series, Shape, Table};
 
@@ -71,11 +71,11 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     let mut report = Report::new("Allocation cycle", ISOLATION);
     report.profile("bench");
     report.text(
-        "CPU time of one cycle. Agents cpus:24;mem:4096;disk:4096;ports:[31000-32000] with 16 \
-         cpus, 2014 MB, 1024 MB of disk and 16 port ranges in use. Mesos 1.12.0's figures were \
-         measured on this kind of machine.",
+        "The CPU time of one allocation cycle. Each agent has \
+         cpus:24;mem:4096;disk:4096;ports:[31000-32000], of which 16 cpus, 2014 MB of memory, 1024 \
+         MB of disk and 16 port ranges are in use. Mesos 1.12.0 was measured on the same kind of \
+         machine.",
     );
-    report.table(goals(&cycles));
     report.plot("allocation", plot(&cycles));
     report.table(table(&cycles));
     report.write(setup, "allocation")
@@ -109,48 +109,6 @@ fn mesos(cycle: &Cycle) -> Option<f64> {
     }
 }
 
-fn goals(cycles: &[Cycle]) -> Table {
-    let mut table = Table::new(&["goal", "measured", "reached"]);
-    let find = |state: &str, agents, frameworks, role_each| {
-        cycles.iter().find(move |c| {
-            (c.state.as_str(), c.agents, c.frameworks, c.role_each)
-                == (state, agents, frameworks, role_each)
-        })
-    };
-    let mut row = |goal: String, measured: Option<(String, bool)>| {
-        let (measured, reached) = measured.unwrap_or(("not measured".to_owned(), false));
-        table.row([
-            goal,
-            measured,
-            if reached { "yes" } else { "no" }.to_owned(),
-        ]);
-    };
-    for role_each in [false, true] {
-        let roles = if role_each { "a role each" } else { "one role" };
-        let full = find("offered", 10_000, 1_000, role_each);
-        let times = full.and_then(|cycle| Some(mesos(cycle)? / cycle.ms));
-        row(
-            format!("10,000 x 1,000, {roles}: {GOAL_TIMES_LESS:.0} times less than Mesos"),
-            times.map(|times| (format!("{times:.0} times less"), times >= GOAL_TIMES_LESS)),
-        );
-        let large = find("offered", 50_000, 1_000, role_each);
-        row(
-            format!("50,000 x 1,000, {roles}: under {GOAL_LARGE_MS} ms"),
-            large.map(|cycle| (format!("{:.2} ms", cycle.ms), cycle.ms < GOAL_LARGE_MS)),
-        );
-        let unchanged = cycles
-            .iter()
-            .filter(|c| matches!(c.state.as_str(), "filtered-unchanged" | "used"))
-            .filter(|c| c.role_each == role_each)
-            .max_by(|a, b| a.ms.total_cmp(&b.ms));
-        row(
-            format!("nothing changed, {roles}, the worst case: under {GOAL_UNCHANGED_MS} ms"),
-            unchanged.map(|cycle| (format!("{:.4} ms", cycle.ms), cycle.ms < GOAL_UNCHANGED_MS)),
-        );
-    }
-    table
-}
-
 fn table(cycles: &[Cycle]) -> Table {
     let mut table = Table::new(&[
         "state",
@@ -160,7 +118,7 @@ fn table(cycles: &[Cycle]) -> Table {
         "Tepui, ms",
         "95 % interval",
         "Mesos, ms",
-        "times less",
+        "times faster",
     ]);
     for cycle in cycles {
         let mesos = mesos(cycle);

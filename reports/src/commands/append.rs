@@ -46,10 +46,6 @@ struct Run {
 /// The number of writers, and the writes per second of etcd 3.4 with three nodes on one disk of
 /// this kind of machine. The last entry is from `etcdctl check perf` with its large load.
 const ETCD: [(u64, f64); 3] = [(1, 1_292.0), (16, 4_555.0), (64, 4_794.0)];
-/// The goal: how many times the rate of etcd.
-const GOAL_TIMES: f64 = 5.0;
-/// The goal for the median append of a single writer, as a multiple of the time of one sync.
-const GOAL_SYNCS: f64 = 3.0;
 
 /// Measures and writes `append.md`.
 ///
@@ -69,17 +65,17 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     ])?;
     let mut report = Report::new("Durable appends", NO_TASKS);
     report.text(format!(
-        "Three masters' logs over loopback, each with its own journal on one disk; values of {} \
-         bytes; an append is done when a quorum has it on disk. One write with fdatasync to a \
-         preallocated file took {:.3} ms (p50) in the same run. etcd 3.4 with three nodes on one \
-         disk was measured on this kind of machine; beside 64 writers stands its best figure, that \
-         of `etcdctl check perf` at its large load.",
+        "Three masters replicate a log over loopback, each with its own journal on the same disk. \
+         Values are {} bytes long, and an append completes when a quorum has it on disk. One write \
+         with fdatasync to a preallocated file took {:.3} ms (p50) in the same run. etcd 3.4 with \
+         three nodes on one disk was measured on the same kind of machine. The row for 64 writers \
+         shows etcd's best figure, from `etcdctl check perf` with its large load.",
         measured.rows.first().map_or(0, |run| run.value_bytes),
         measured.fdatasync.p50_ms
     ));
     report.table(table(&measured));
-    if let Some(why) = what_holds_one_writer_back(&measured) {
-        report.text(why);
+    if let Some(text) = single_writer_breakdown(&measured) {
+        report.text(text);
     }
     report.bars(
         "append",
@@ -104,16 +100,13 @@ fn table(measured: &Measured) -> Table {
         "syncs (p50)",
         "etcd writes/s",
         "times etcd",
-        "CPU us, own",
+        "CPU us, Tepui",
         "CPU us, kernel",
-        "goal reached",
     ]);
     for run in &measured.rows {
         let syncs = run.latency.p50_ms / measured.fdatasync.p50_ms;
         let etcd = etcd_rate(run.writers);
         let times = etcd.map(|rate| run.appends_per_second / rate);
-        let reached = times.is_some_and(|times| times >= GOAL_TIMES)
-            && (run.writers > 1 || syncs <= GOAL_SYNCS);
         table.row([
             run.writers.to_string(),
             format!("{:.0}", run.appends_per_second),
@@ -124,7 +117,6 @@ fn table(measured: &Measured) -> Table {
             times.map_or_else(String::new, |times| format!("{times:.1}")),
             format!("{:.0}", run.user_ms * 1e3),
             format!("{:.0}", run.kernel_ms * 1e3),
-            if reached { "yes" } else { "no" }.to_owned(),
         ]);
     }
     table
@@ -149,28 +141,21 @@ fn writers(count: u64) -> String {
     }
 }
 
-/// Explains in which steps a single writer spends its time, if it does not reach the goal.
-fn what_holds_one_writer_back(measured: &Measured) -> Option<String> {
+/// A paragraph about where a single writer's append spends its time. `None` without such a run.
+fn single_writer_breakdown(measured: &Measured) -> Option<String> {
     let one = measured.rows.iter().find(|run| run.writers == 1)?;
-    let etcd = etcd_rate(1)?;
-    if one.appends_per_second >= etcd * GOAL_TIMES {
-        return None;
-    }
     let us = |ms: f64| ms * 1e3;
     let disk = us(measured.quorum_fdatasync.p50_ms);
     let all = us(one.latency.p50_ms);
-    let wanted = 1e6 / (etcd * GOAL_TIMES);
     Some(format!(
-        "What holds one writer back: an append that waits for nobody leaves nothing to share. \
-         Three threads that do nothing but sync a block each at the same moment on this disk wait \
-         {disk:.0} us (p50) until two are done, since the device flushes for one after another; \
-         the goal leaves {wanted:.0} us for an append, so {:.0} us for all else. All else takes \
-         {:.0} us here: the request to the followers and their answer over loopback, and the \
-         hand-overs between the node's, the link's and the journal's threads, {:.0} us of CPU \
-         time in the kernel and {:.0} us of our own on the cores that all three masters and the \
-         writer share. The leader's own sync overlaps with the followers'; nobody waits for the \
-         third.",
-        wanted - disk,
+        "A single writer cannot share a sync with other appends. The disk alone takes {disk:.0} us \
+         (p50): that is how long three threads that each sync one block at the same moment wait \
+         until two are done, because the device flushes one at a time. The rest of an append takes \
+         {:.0} us: the round trip to the followers over loopback, and the handoffs between the \
+         node, link and journal threads. An append uses {:.0} us of CPU time in the kernel and \
+         {:.0} us in Tepui, on cores that all three masters and the writer share. The leader's \
+         sync overlaps with those of the followers, and an append does not wait for the third \
+         sync.",
         all - disk,
         us(one.kernel_ms),
         us(one.user_ms),
@@ -203,17 +188,15 @@ mod tests {
     }
 
     #[test]
-    fn a_missed_goal_is_explained_by_what_was_measured() {
-        let why = what_holds_one_writer_back(&measured(5_000.0)).unwrap();
+    fn a_single_append_is_split_into_the_disk_and_the_rest() {
+        let text = single_writer_breakdown(&measured(5_000.0)).unwrap();
         for part in [
-            "wait 110 us",
-            "leaves 155 us",
-            "so 45 us",
+            "takes 110 us",
             "takes 90 us",
             "170 us of CPU",
+            "20 us in Tepui",
         ] {
-            assert!(why.contains(part), "{part} in {why}");
+            assert!(text.contains(part), "{part} in {text}");
         }
-        assert!(what_holds_one_writer_back(&measured(6_500.0)).is_none());
     }
 }

@@ -17,7 +17,7 @@ use tepui_render::Table;
 /// in this time.
 const MEMORY_POLL: Duration = Duration::from_millis(50);
 
-/// A cluster, and the goals for its run.
+/// The size of a simulated cluster, and the length of its run.
 struct Cluster {
     agents: u32,
     frameworks: u32,
@@ -25,8 +25,6 @@ struct Cluster {
     tasks: u32,
     /// Simulated seconds until everything must have converged.
     seconds: u32,
-    cpu_s_max: Option<f64>,
-    gib_max: Option<f64>,
 }
 
 const CLUSTERS: [Cluster; 2] = [
@@ -35,16 +33,12 @@ const CLUSTERS: [Cluster; 2] = [
         frameworks: 1,
         tasks: 20_000,
         seconds: 80,
-        cpu_s_max: Some(5.0),
-        gib_max: None,
     },
     Cluster {
         agents: 50_000,
         frameworks: 1_000,
         tasks: 1_000,
         seconds: 80,
-        cpu_s_max: None,
-        gib_max: Some(8.0),
     },
 ];
 
@@ -63,8 +57,9 @@ pub fn run(setup: &Setup) -> Result<(), Error> {
     let program = setup.tepui()?;
     let mut report = Report::new("Large clusters in the simulator", SIMULATED);
     report.text(
-        "Three masters, and services whose tasks all run. The leader is killed after half of the \
-         simulated time. All checks are on, and one thread simulates everything.",
+        "Each cluster has three masters, and services whose tasks are all running. The leader is \
+         killed after half of the simulated time. All checks are on, and one thread simulates \
+         everything.",
     );
     let mut table = Table::new(&[
         "agents",
@@ -73,9 +68,7 @@ pub fn run(setup: &Setup) -> Result<(), Error> {
         "simulated s",
         "events",
         "CPU s",
-        "goal",
         "peak GiB",
-        "goal",
     ]);
     for cluster in &CLUSTERS {
         table.row(cluster.measure(program)?);
@@ -103,7 +96,7 @@ impl Cluster {
         text + &crash + "\n" + &rest + "\n"
     }
 
-    fn measure(&self, program: &Path) -> Result<[String; 9], Error> {
+    fn measure(&self, program: &Path) -> Result<[String; 7], Error> {
         let directory = tempfile::tempdir()?;
         let file = directory.path().join("cluster.yaml");
         at(file.display(), fs::write(&file, self.scenario()))?;
@@ -136,7 +129,6 @@ impl Cluster {
                 self.agents, outcome.verdict
             )));
         }
-        let goal = |most: Option<f64>| most.map(|most| format!("{most:.0}")).unwrap_or_default();
         Ok([
             self.agents.to_string(),
             self.frameworks.to_string(),
@@ -144,9 +136,7 @@ impl Cluster {
             self.seconds.to_string(),
             outcome.events.to_string(),
             format!("{cpu:.1}"),
-            goal(self.cpu_s_max),
             format!("{:.2}", peak_kib as f64 / f64::from(1 << 20)),
-            goal(self.gib_max),
         ])
     }
 }

@@ -17,11 +17,11 @@ enum How {
 }
 
 impl How {
-    /// The option's value, what happens to the leader, and the goal for the 99th percentile in ms.
-    const fn described(self) -> (&'static str, &'static str, f64) {
+    /// The value of `--how`, and a description of what happens to the leader.
+    const fn described(self) -> (&'static str, &'static str) {
         match self {
-            How::Kill => ("kill", "kill -9 of the leader", 1_000.0),
-            How::Stop => ("stop", "kill -STOP of the leader", 3_000.0),
+            How::Kill => ("kill", "kill -9 of the leader"),
+            How::Stop => ("stop", "kill -STOP of the leader"),
         }
     }
 }
@@ -35,10 +35,10 @@ pub struct Options {
     /// How often the leader is lost.
     #[arg(long, default_value_t = 20)]
     kills: u32,
-    /// Agents.
+    /// How many agents run.
     #[arg(long, default_value_t = 2)]
     agents: u32,
-    /// Tasks that run meanwhile.
+    /// How many tasks run during the failovers.
     #[arg(long, default_value_t = 20)]
     tasks: u32,
 }
@@ -90,7 +90,7 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     let kills = kills.to_string();
     let agents = agents.to_string();
     let tasks = tasks.to_string();
-    let (name, what, goal_ms) = how.described();
+    let (name, what) = how.described();
     let arguments = [
         "failover", "--how", name, "--kills", &kills, "--agents", &agents, "--tasks", &tasks,
     ];
@@ -98,13 +98,13 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     let isolation = format!("{} {MESOS_ISOLATION}", real_isolation(setup)?);
     let mut report = Report::new("Failover", &isolation);
     report.text(format!(
-        "Three masters and {agents} agents as real processes on one machine, {tasks} tasks \
-         running; {what}, {kills} times. Times from the leader's last sign of life, in ms. Mesos \
-         1.12.0 with ZooKeeper was measured after kill -9, on this kind of machine. Tasks lost: \
-         {}.",
+        "Three masters and {agents} agents run as real processes on one machine, with {tasks} \
+         running tasks. The fault is {what}, {kills} times. Times are in ms, from the leader's \
+         last activity. Mesos 1.12.0 with ZooKeeper was measured after kill -9, on the same kind \
+         of machine. Tasks lost: {}.",
         measured.tasks_lost
     ));
-    tabulate(&measured, goal_ms, &mut report);
+    tabulate(&measured, &mut report);
     let file = match how {
         How::Kill => "failover".to_owned(),
         How::Stop => format!("failover-{name}"),
@@ -116,8 +116,7 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     Err(Error(format!("{} tasks were lost", measured.tasks_lost)))
 }
 
-fn tabulate(measured: &Measured, goal_ms: f64, report: &mut Report) {
-    let goal = format!("p99 under {} s", goal_ms / 1e3);
+fn tabulate(measured: &Measured, report: &mut Report) {
     let mut table = Table::new(&[
         "until",
         "Tepui p50",
@@ -126,7 +125,6 @@ fn tabulate(measured: &Measured, goal_ms: f64, report: &mut Report) {
         "Mesos median",
         "Mesos range",
         "times faster (p50)",
-        goal.as_str(),
     ]);
     let series = [
         &measured.new_leader,
@@ -146,7 +144,6 @@ fn tabulate(measured: &Measured, goal_ms: f64, report: &mut Report) {
                 format!("{:.0} to {:.0}", m.range.0, m.range.1)
             }),
             mesos.map_or_else(String::new, |m| format!("{:.0}", m.median / ours.p50_ms)),
-            if ours.p99_ms < goal_ms { "yes" } else { "no" }.to_owned(),
         ]);
         bars.push((format!("Tepui, {name}, p50"), ours.p50_ms));
         bars.push((format!("Tepui, {name}, p99"), ours.p99_ms));

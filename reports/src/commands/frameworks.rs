@@ -1,4 +1,4 @@
-//! Measures Spark on our `libmesos.so`: the way to its first executor, and a change of leader.
+//! Measures Spark on Tepui's `libmesos.so`: the time until its first executor, and a failover.
 
 use super::{Error, at, real_isolation, target_directory};
 use crate::{Report, Setup};
@@ -14,7 +14,7 @@ use tepui_testkit::node::Running;
 /// What is measured, and how often.
 #[derive(Args, Debug)]
 pub struct Options {
-    /// How many drivers are submitted. The leader is killed once beside each.
+    /// How many drivers are submitted. The leader is killed once per driver.
     #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u32).range(1..))]
     runs: u32,
     /// Spark's home directory. `.ci/tools` installs the default.
@@ -27,7 +27,7 @@ pub struct Options {
 
 pub(crate) const SPARK_HOME: &str = "target/tools/spark/home";
 const SETTINGS: &str = "runtime/tests/processes/frameworks/spark/conf";
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A driver that holds its executor until its own file is removed. Spark passes it no input.
 const JOB: &str = "import os, time, pyspark
@@ -39,14 +39,14 @@ with pyspark.SparkContext():
 /// What bash runs before `spark-class`, which is the executor's first process.
 const STAMP: &str = "echo \"[$((${EPOCHREALTIME/[.,]} / 1000))ms] executor\" >>\"$STAMP_FILE\"\n";
 
-/// The rows of the table, each with its goal in ms.
-const ROWS: [(&str, Option<f64>); 6] = [
-    ("from `spark-submit` to the executor's process", None),
-    ("loading the library", None),
-    ("from creating the driver to the first offer", None),
-    ("from `launchTasks` to the executor's process", None),
-    ("what Tepui adds: the three rows above", Some(100.0)),
-    ("from `kill -9` of the leader to subscribed", Some(1000.0)),
+/// The durations that each run measures, in the order of the table.
+const ROWS: [&str; 6] = [
+    "from `spark-submit` to the executor's process",
+    "loading the library",
+    "from creating the driver to the first offer",
+    "from `launchTasks` to the executor's process",
+    "what Tepui adds: the three rows above",
+    "from `kill -9` of the leader to subscribed",
 ];
 
 /// Measures and writes `frameworks.md`.
@@ -74,29 +74,19 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
         runs.push(runtime.block_on(measure(&mut cluster, submit, directory.path()))?);
     }
     drop(cluster);
-    let mut table = Table::new(&[
-        "ms",
-        "median",
-        "shortest",
-        "longest",
-        "goal",
-        "median meets it",
-    ]);
-    for (index, (name, goal)) in ROWS.into_iter().enumerate() {
+    let mut table = Table::new(&["ms", "median", "shortest", "longest"]);
+    for (index, name) in ROWS.into_iter().enumerate() {
         let mut times: Vec<f64> = runs.iter().map(|run| run[index]).collect();
         times.sort_by(f64::total_cmp);
         let median = times[times.len() / 2];
         let mut row = vec![Cell::from(name)];
         row.extend([median, times[0], times[times.len() - 1]].map(|ms| Cell::number(ms, 0)));
-        row.push(goal.map_or(Cell::from(""), |goal| Cell::number(goal, 0)));
-        let verdict = goal.map(|goal| if median < goal { "yes" } else { "no" });
-        row.push(Cell::from(verdict.unwrap_or_default()));
         table.row(row);
     }
     let mut report = Report::new("Spark on libmesos.so", &real_isolation(setup)?);
     report.text(format!(
-        "Unmodified Spark 3.5 in client mode, with one executor, on three masters and one agent \
-         of an insecure cluster. {} drivers are submitted, one after the other.",
+        "Unmodified Spark 3.5 runs in client mode, with one executor, on three masters and one \
+         agent of an insecure cluster. {} drivers are submitted, one at a time.",
         options.runs
     ));
     report.table(table);
@@ -150,14 +140,17 @@ async fn measure(
     mut submit: Command,
     directory: &Path,
 ) -> Result<[f64; 6], Error> {
-    cluster.wait_for_replicas(PATIENCE).await.map_err(Error)?;
-    cluster.wait_for_all_agents(PATIENCE).await.map_err(Error)?;
+    cluster.wait_for_replicas(TIMEOUT).await.map_err(Error)?;
+    cluster.wait_for_all_agents(TIMEOUT).await.map_err(Error)?;
     let submitted = std::time::UNIX_EPOCH.elapsed()?.as_secs_f64() * 1e3;
     let mut driver = Running::start(&mut submit, &directory.join("spark.log"));
     let started = Instant::now();
     while !driver.log_text().contains("Registered executor") {
-        if started.elapsed() > PATIENCE || driver.child.try_wait()?.is_some() {
-            return Err(Error(format!("no executor came:\n{}", driver.log_text())));
+        if started.elapsed() > TIMEOUT || driver.child.try_wait()?.is_some() {
+            return Err(Error(format!(
+                "no executor registered:\n{}",
+                driver.log_text()
+            )));
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
@@ -182,19 +175,19 @@ async fn measure(
 
 /// Kills the leader, and starts it again. Returns the ms until the framework has subscribed.
 async fn failover(cluster: &mut Cluster) -> Result<f64, Error> {
-    let (former, _) = cluster.wait_for_leader(PATIENCE).await.map_err(Error)?;
-    let killed = cluster.kill(former)?;
-    let next = cluster.wait_for_leader_but(&[former], PATIENCE).await;
+    let (old_leader, _) = cluster.wait_for_leader(TIMEOUT).await.map_err(Error)?;
+    let killed = cluster.kill(old_leader)?;
+    let next = cluster.wait_for_leader_but(&[old_leader], TIMEOUT).await;
     let (next, _) = next.map_err(Error)?;
     while cluster.metrics(next).await.unwrap_or_default()["master/frameworks_connected"] != 1.0 {
-        if killed.elapsed() > PATIENCE {
-            return Err(Error(String::from("Spark does not subscribe again")));
+        if killed.elapsed() > TIMEOUT {
+            return Err(Error(String::from("Spark did not resubscribe in time")));
         }
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
     let took = killed.elapsed().as_secs_f64() * 1e3;
-    // Spark waits for the end of its executor, which only a connected agent reports.
-    cluster.wait_for_all_agents(PATIENCE).await.map_err(Error)?;
-    cluster.restart(former)?;
+    // Spark waits for its executor to exit, which only a connected agent reports.
+    cluster.wait_for_all_agents(TIMEOUT).await.map_err(Error)?;
+    cluster.restart(old_leader)?;
     Ok(took)
 }

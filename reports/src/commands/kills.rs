@@ -1,5 +1,5 @@
-//! Runs many containers, kills at random what belongs to them, and checks that none is lost and
-//! that nothing is left.
+//! Runs many containers, kills their processes at random, and checks that none is lost and
+//! that nothing leaks.
 
 use super::{Error, at, real_isolation};
 use crate::{Report, Setup};
@@ -21,7 +21,7 @@ pub struct Options {
     /// How many run at the same time.
     #[arg(long, default_value_t = 48)]
     at_once: usize,
-    /// The seed of all containers and kills; drawn and printed if it is not given.
+    /// The seed of all containers and kills; by default a random seed is chosen and printed.
     #[arg(long)]
     seed: Option<u64>,
 }
@@ -74,21 +74,21 @@ fn report(options: &Options, seed: u64, outcome: &Outcome, setup: &Setup) -> Res
     let mut report = Report::new("Containers and random kills", &isolation);
     report.text(format!(
         "One agent ran {} containers, at most {} at a time, in {:.0} s, from the seed {seed}. \
-         Meanwhile tasks, processes of containers, keepers, the agent and Docker Engine were \
-         killed. Every task ended in one state that fits what happened to it. Afterwards no \
-         process, mount, cgroup, network, firewall rule or file was left.",
+         Meanwhile tasks, processes of containers, watchdogs, the agent and Docker Engine were \
+         killed. Every task reached exactly one final state, which matches what happened to it. \
+         Afterwards no process, mount, cgroup, network, firewall rule or file was left.",
         options.containers, options.at_once, outcome.seconds
     ));
     report.table(table("containers", &outcome.kinds, |kind| {
         format!("{kind:?}").to_lowercase()
     }));
     report.text(format!(
-        "{} of the Docker containers were launched while Docker Engine was starting again. The \
+        "{} of the Docker containers were launched while Docker Engine was restarting. The \
          agent runs those itself, once it has noticed that the engine is missing.",
         outcome.without_engine
     ));
     report.table(table("killed", &outcome.kills, String::clone));
-    report.table(table("ends of tasks", &outcome.ends, String::clone));
+    report.table(table("final task state", &outcome.ends, String::clone));
     for why in &outcome.left_out {
         report.text(format!("Left out: {why}."));
     }

@@ -1,6 +1,9 @@
 //! Compares launching tasks through the scheduler API of a real cluster with Mesos.
 
-use super::{Error, Figures, LAUNCH_OR_CONTAINERS, MESOS_ISOLATION, at, real_isolation};
+use super::{
+    Error, Figures, LAUNCH_DRIVER, LAUNCH_OR_CONTAINERS, MESOS_ISOLATION, at, external_input,
+    real_isolation,
+};
 use crate::{Report, Setup};
 use clap::Args;
 use serde::Deserialize;
@@ -12,9 +15,10 @@ use tepui_render::Table;
 /// How to measure.
 #[derive(Args, Debug)]
 pub struct Options {
-    /// The directory of the driver `launch_bench.py`, with which Mesos was measured.
-    #[arg(long, default_value = "../shared/bench")]
-    driver: PathBuf,
+    /// The directory of the driver `launch_bench.py`, with which Mesos was measured [default:
+    /// `$TEPUI_SHARED/bench`].
+    #[arg(long)]
+    driver: Option<PathBuf>,
     /// The Python interpreter for the driver and for the shared executor.
     #[arg(long, default_value = "python3")]
     python: String,
@@ -24,6 +28,14 @@ pub struct Options {
     /// The cluster's port.
     #[arg(long, default_value_t = 15_050)]
     port: u16,
+}
+
+impl Options {
+    fn driver_directory(&self) -> PathBuf {
+        self.driver
+            .clone()
+            .unwrap_or_else(|| external_input(LAUNCH_DRIVER))
+    }
 }
 
 /// The program that launches tasks.
@@ -43,8 +55,6 @@ struct Trial {
     mode: &'static str,
     window: u32,
     mesos: Mesos,
-    /// The goal, as a multiple of Mesos' tasks per second.
-    goal: Option<f64>,
 }
 
 /// Results of Mesos: tasks per second, and p50 and p99 of the time from ACCEPT to RUNNING, in ms.
@@ -62,6 +72,9 @@ const fn mesos(rate: f64, p50_ms: f64, p99_ms: f64) -> Mesos {
     }
 }
 
+/// The median time from ACCEPT to RUNNING for one command task on an idle Mesos cluster.
+pub(super) const MESOS_IDLE_LAUNCH_MS: f64 = 114.0;
+
 const SHARED_500: Trial = Trial {
     name: "500 tasks on one shared executor, one ACCEPT",
     driver: Driver::Script,
@@ -69,7 +82,6 @@ const SHARED_500: Trial = Trial {
     mode: "exec",
     window: 0,
     mesos: mesos(550.0, 620.0, 900.0),
-    goal: Some(30.0),
 };
 
 const SHARED_1000: Trial = Trial {
@@ -79,7 +91,6 @@ const SHARED_1000: Trial = Trial {
     mode: "exec",
     window: 0,
     mesos: mesos(318.0, 2_400.0, 3_100.0),
-    goal: Some(30.0),
 };
 
 impl Trial {
@@ -97,10 +108,9 @@ const TRIALS: [Trial; 8] = [
         window: 0,
         mesos: Mesos {
             rate: None,
-            p50_ms: 114.0,
+            p50_ms: MESOS_IDLE_LAUNCH_MS,
             p99_ms: None,
         },
-        goal: None,
     },
     Trial {
         name: "100 command tasks, one ACCEPT",
@@ -109,7 +119,6 @@ const TRIALS: [Trial; 8] = [
         mode: "cmd",
         window: 0,
         mesos: mesos(15.0, 4_900.0, 6_600.0),
-        goal: Some(20.0),
     },
     Trial {
         name: "1,000 command tasks, at most 64 in flight",
@@ -118,7 +127,6 @@ const TRIALS: [Trial; 8] = [
         mode: "cmd",
         window: 64,
         mesos: mesos(11.6, 4_400.0, 5_800.0),
-        goal: Some(20.0),
     },
     Trial {
         name: "1,000 command tasks, one ACCEPT",
@@ -127,7 +135,6 @@ const TRIALS: [Trial; 8] = [
         mode: "cmd",
         window: 0,
         mesos: mesos(9.7, 94_000.0, 95_000.0),
-        goal: Some(20.0),
     },
     SHARED_500,
     SHARED_1000,
@@ -214,7 +221,7 @@ fn drive_by_own(options: &Options, setup: &Setup, trial: &Trial) -> Result<Measu
 }
 
 fn drive_by_script(options: &Options, trial: &Trial) -> Result<Measured, Error> {
-    let script = options.driver.join("launch_bench.py");
+    let script = options.driver_directory().join("launch_bench.py");
     let mut command = Command::new(&options.python);
     command
         .arg(&script)
@@ -234,7 +241,7 @@ fn drive_by_script(options: &Options, trial: &Trial) -> Result<Measured, Error> 
         return Ok(measured);
     }
     Err(Error(format!(
-        "{}: not all tasks went well: {line}",
+        "{}: some tasks did not finish successfully: {line}",
         trial.name
     )))
 }
@@ -244,21 +251,22 @@ fn drive_by_script(options: &Options, trial: &Trial) -> Result<Measured, Error> 
 /// # Errors
 /// If the driver is missing, or any task fails.
 pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
-    if !options.driver.is_dir() {
+    if !options.driver_directory().is_dir() {
         return Err(Error(format!(
-            "{} is missing. It is not part of the repository; name a copy with --driver",
-            options.driver.display()
+            "{} is missing. The driver is not part of the repository: pass its directory with \
+             --driver, or see reports/README.md",
+            options.driver_directory().display()
         )));
     }
     let isolation = format!("{} {MESOS_ISOLATION}", real_isolation(setup)?);
     let mut report = Report::new("Launch", &isolation);
     report.text(format!(
-        "One master and one agent as real processes on loopback; tasks of cpus:0.001;mem:1 \
-         launched through the v1 scheduler API in JSON by the driver with which Mesos 1.12.0 was \
-         measured on this kind of machine, every update acknowledged. That driver (script) and \
-         its shared executor are Python on the same cores; where they take more time than the \
-         cluster, the same is measured with a compiled driver and executor too (own). Medians of \
-         {} runs; no task failed.",
+        "One master and one agent run as real processes on loopback. A driver launches tasks of \
+         cpus:0.001;mem:1 through the v1 scheduler API in JSON, and acknowledges every update. \
+         Mesos 1.12.0 was measured with the same driver, on the same kind of machine. That driver \
+         (`script`) and its shared executor are written in Python and share the cluster's cores. \
+         Where they take more time than the cluster, the test is repeated with Tepui's compiled \
+         driver and executor (`own`). The figures are medians of {} runs, and no task failed.",
         options.runs
     ));
     report.text(LAUNCH_OR_CONTAINERS);
@@ -269,7 +277,6 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
         "tasks/s",
         "Mesos tasks/s",
         "times",
-        "goal",
         "p50 ms",
         "p99 ms",
         "Mesos p50 ms",
@@ -320,7 +327,7 @@ fn bar(trial: &Trial, runs: &[Measured]) -> Vec<(String, f64)> {
     bars
 }
 
-fn row(trial: &Trial, runs: &[Measured]) -> [String; 10] {
+fn row(trial: &Trial, runs: &[Measured]) -> [String; 9] {
     let rate = median(runs, |run| run.tasks_per_s_to_finished);
     let text = |value: Option<f64>| value.map_or_else(String::new, |value| value.to_string());
     let Mesos {
@@ -337,7 +344,6 @@ fn row(trial: &Trial, runs: &[Measured]) -> [String; 10] {
         format!("{rate:.0}"),
         text(theirs),
         theirs.map_or_else(String::new, |theirs| format!("{:.1}", rate / theirs)),
-        text(trial.goal),
         format!("{:.0}", median(runs, |run| run.running_p50_ms)),
         format!("{:.0}", median(runs, |run| run.running_p99_ms)),
         p50_ms.to_string(),

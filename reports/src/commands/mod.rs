@@ -29,12 +29,17 @@ use std::fmt::Display;
 use std::path::PathBuf;
 use std::time::Duration;
 
+/// The directory of the openb trace, for [`external_input`].
+pub(crate) const OPENB: &str = "traces/openb";
+/// The directory of `launch_bench.py`, for [`external_input`].
+pub(crate) const LAUNCH_DRIVER: &str = "bench";
+
 const SIMULATED: &str = "none: tasks are simulated";
 const NO_TASKS: &str = "none: no task runs";
 const MESOS_ISOLATION: &str = "Mesos 1.12.0: its default, posix/cpu and posix/mem, which enforces \
     no limits and creates no namespaces.";
 
-/// Both reports measure launches, so both contain this.
+/// A paragraph for both `launch` and `containers`, whose launch times differ.
 const LAUNCH_OR_CONTAINERS: &str = "The reports `launch` and `containers` have different figures \
     for starting tasks, because they use different drivers. `launch` repeats the tests that Mesos \
     was measured with: a Python scheduler, tasks of mem:1, and a few runs, so its time for one \
@@ -55,6 +60,15 @@ impl<E: std::error::Error> From<E> for Error {
 /// Adds to an error message where the error occurred, such as the name of a file.
 pub(crate) fn at<T, E: Display>(place: impl Display, result: Result<T, E>) -> Result<T, Error> {
     result.map_err(|error| Error(format!("{place}: {error}")))
+}
+
+/// The path of an input that is not part of the repository: `name` in `$TEPUI_SHARED`, or in
+/// `target/shared` if that variable is not set.
+pub(crate) fn external_input(name: &str) -> PathBuf {
+    match std::env::var_os("TEPUI_SHARED") {
+        Some(root) => PathBuf::from(root).join(name),
+        None => PathBuf::from("target/shared").join(name),
+    }
 }
 
 /// Cargo's target directory.

@@ -14,34 +14,28 @@ use tepui_render::{Cell, Table};
 /// How much is measured.
 #[derive(Args, Debug)]
 pub struct Options {
-    /// The hosts of each cluster. It has ten tasks for each.
+    /// The number of hosts in each cluster. A cluster has ten tasks per host.
     #[arg(long, value_delimiter = ',', default_value = "500,5000")]
     hosts: Vec<usize>,
 }
 
-/// The goals in seconds for up to [`SMALL`] hosts, and for more.
-const SEARCH: [f64; 2] = [2.0, 20.0];
-const QUICK: [f64; 2] = [0.1, 1.5];
-const SMALL: usize = 500;
-const GOAL_MB: u64 = 1000;
-
-/// The arguments, the list of tasks, and the goal.
-const COMMANDS: [(&str, &str, [f64; 2]); 15] = [
-    ("fit --shape cpus=2,mem=4096", "running", QUICK),
-    ("fragmentation", "running", QUICK),
-    ("fit", "running", SEARCH),
-    ("fit", "arriving", SEARCH),
-    ("compact", "running", SEARCH),
-    ("compact --moves 20", "running", SEARCH),
-    ("compact", "arriving", SEARCH),
-    ("what-if --lose-any host", "running", SEARCH),
-    ("what-if --lose-any rack", "running", SEARCH),
-    ("what-if --lose-any zone", "running", SEARCH),
-    ("grow --types types.csv --growth 50%", "running", SEARCH),
-    ("grow --types types.csv --growth 100%", "running", SEARCH),
-    ("grow --types types.csv --headroom 50", "running", SEARCH),
-    ("replay", "arriving", SEARCH),
-    ("agent-order", "arriving", SEARCH),
+/// The arguments of each command, and the list of tasks that it reads.
+const COMMANDS: [(&str, &str); 15] = [
+    ("fit --shape cpus=2,mem=4096", "running"),
+    ("fragmentation", "running"),
+    ("fit", "running"),
+    ("fit", "arriving"),
+    ("compact", "running"),
+    ("compact --moves 20", "running"),
+    ("compact", "arriving"),
+    ("what-if --lose-any host", "running"),
+    ("what-if --lose-any rack", "running"),
+    ("what-if --lose-any zone", "running"),
+    ("grow --types types.csv --growth 50%", "running"),
+    ("grow --types types.csv --growth 100%", "running"),
+    ("grow --types types.csv --headroom 50", "running"),
+    ("replay", "arriving"),
+    ("agent-order", "arriving"),
 ];
 
 const TYPES: &str = "name,cpus,mem,gpus,model,price\n\
@@ -50,48 +44,39 @@ const TYPES: &str = "name,cpus,mem,gpus,model,price\n\
 /// Measures and writes `plan-sizes.md`.
 ///
 /// # Errors
-/// If `tepui` cannot be run, or refuses a question.
+/// If `tepui` cannot be run, or rejects a command.
 pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     let program = setup.tepui()?.canonicalize()?;
     let directory = tempfile::tempdir()?;
-    let columns = [
-        "hosts", "command", "tasks", "CPU, s", "goal, s", "MB", "met", "answer",
-    ];
+    let columns = ["hosts", "command", "tasks", "CPU, s", "MB", "answer"];
     let mut table = Table::new(&columns);
-    let mut met = 0;
     for &hosts in &options.hosts {
         write_cluster(directory.path(), hosts)?;
-        for (arguments, tasks, goals) in COMMANDS {
+        for (arguments, tasks) in COMMANDS {
             eprintln!("{hosts} hosts: {arguments}");
             let measured = measure(&program, directory.path(), arguments, tasks);
             let (seconds, mb, answer) = at(arguments, measured.map_err(|Error(why)| why))?;
-            let goal = goals[usize::from(hosts > SMALL)];
-            let is_met = seconds <= goal && mb <= GOAL_MB;
-            met += usize::from(is_met);
             table.row([
                 Cell::from(hosts),
                 Cell::from(arguments),
                 Cell::from(tasks),
                 Cell::number(seconds, 2),
-                Cell::number(goal, 1),
                 Cell::from(mb as usize),
-                Cell::from(if is_met { "yes" } else { "no" }),
                 Cell::from(answer),
             ]);
         }
     }
     let mut report = Report::new("The planner on large clusters", NO_TASKS);
-    report.text(format!(
-        "{met} of {} goals are met. Each command runs once, with its default budget, and includes \
-         reading the lists. CPU is the sum of all threads, which is the time on one core. The \
-         goal for memory is {GOAL_MB} MB; its peak is sampled, so that of short runs is too low.",
-        COMMANDS.len() * options.hosts.len(),
-    ));
+    report.text(
+        "Each command runs once, with its default budget, and the time includes reading the input \
+         files. CPU is the sum over all threads, which is the time on one core. Peak memory is \
+         sampled, so it is too low for short runs.",
+    );
     report.table(table);
     report.text(
         "The clusters have five kinds of hosts in racks of 25 and three zones, and ten tasks for \
-         each host, which use about three fifths of the CPUs. An application has 2 to 40 \
-         instances; 30 % of them allow one on each host, and 5 % use a GPU. Running tasks are on \
+         each host, which use about three fifths of the CPUs. An app has 2 to 40 instances; 30 % \
+         of the apps allow only one instance per host, and 5 % use a GPU. Running tasks are on \
          random hosts. Arriving tasks are the same ones without their hosts.",
     );
     report.write(setup, "plan-sizes")
@@ -121,7 +106,7 @@ fn measure(
             None => std::thread::sleep(Duration::from_millis(5)),
         }
     };
-    // 2 is an answer too: something does not fit.
+    // Exit code 2 is a valid result too: something does not fit.
     if !matches!(status.code(), Some(0 | 2)) {
         return Err(Error(status.to_string()));
     }

@@ -1,6 +1,6 @@
 //! Measures the speed of the capacity planner on the published trace of a real GPU cluster.
 
-use super::{Error, NO_TASKS, at};
+use super::{Error, NO_TASKS, OPENB, at, external_input};
 use crate::{Report, Setup};
 use clap::Args;
 use std::path::{Path, PathBuf};
@@ -18,20 +18,16 @@ use tepui_render::{Cell, Plot, Shape, Table};
 /// Where the trace is, and how often each thing is measured.
 #[derive(Args, Debug)]
 pub struct Options {
-    /// The directory with openb's machines, tasks and orders.
-    #[arg(long, default_value = "../shared/traces/openb")]
-    trace: PathBuf,
+    /// The directory with openb's machines, tasks and arrival order [default:
+    /// `$TEPUI_SHARED/traces/openb`].
+    #[arg(long)]
+    trace: Option<PathBuf>,
     /// How often each value is measured; the report contains the medians.
     #[arg(long, default_value_t = 9)]
     repeats: usize,
 }
 
-/// The goals, for the machine on which all measurements of the project are made.
-const GOAL_REPLAY_MS: f64 = 30.0;
-const GOAL_ALL_MS: f64 = 3_000.0;
-const GOAL_COMPACT_MS: f64 = 2_000.0;
-
-/// How long the reference implementation takes at least. It is interpreted, and caches scores by
+/// A lower bound for the reference implementation's time. It is interpreted, and caches scores by
 /// shape.
 const REFERENCE_REPLAY_MS: f64 = 300.0;
 
@@ -50,7 +46,7 @@ fn load(directory: &Path, nodes: &str) -> Result<Trace, Error> {
     let tasks = directory.join("openb_pod_list_default.csv");
     let workload = at("openb", read(&machines, &tasks, &Mapping::default()))?;
     let path = directory.join("orders/default_seed42.json");
-    // The published order contains only machines with GPUs.
+    // The stored order contains only machines with GPUs.
     let order = match nodes {
         "gpu" => read_order(&path, &workload),
         _ => read_arrivals(&path, &workload),
@@ -81,7 +77,6 @@ fn median_ms(repeats: usize, mut work: impl FnMut()) -> f64 {
 struct Figure {
     what: String,
     took_ms: f64,
-    goal_ms: f64,
 }
 
 /// Measures and writes `planning.md`.
@@ -89,8 +84,12 @@ struct Figure {
 /// # Errors
 /// If the trace is missing.
 pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
-    let gpu = load(&options.trace, "gpu")?;
-    let all = load(&options.trace, "all")?;
+    let directory = options
+        .trace
+        .clone()
+        .unwrap_or_else(|| external_input(OPENB));
+    let gpu = load(&directory, "gpu")?;
+    let all = load(&directory, "all")?;
     let figures = [
         one_replay(options, &gpu),
         all_replays(options, &gpu),
@@ -98,26 +97,23 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     ];
     let mut report = Report::new("Capacity planning", NO_TASKS);
     report.text(format!(
-        "On openb, the published trace of a GPU cluster (Weng et al., USENIX ATC 2023): {} \
-         machines with {} GPUs, of which compaction also takes those without GPUs. Medians of {} \
-         measurements, reading the files not counted; the reference is an independent \
-         implementation in an interpreted language that caches scores by shape.",
+        "The input is openb, the published trace of a GPU cluster (Weng et al., USENIX ATC 2023): \
+         {} machines with {} GPUs. Compaction also includes the machines without GPUs. The figures \
+         are medians of {} measurements, and exclude reading the files. The reference is an \
+         independent implementation in an interpreted language that caches scores by shape.",
         Cell::from(gpu.workload.machines.len()).shown(),
         Cell::from(gpu.workload.gpu_milli() / 1000).shown(),
         options.repeats
     ));
-    let mut table = Table::new(&["what", "ms", "goal, ms", "reached"]);
+    let mut table = Table::new(&["what", "ms"]);
     let mut bars = vec![(
         "Reference, one replay, at least".to_owned(),
         REFERENCE_REPLAY_MS,
     )];
     for figure in &figures {
-        let reached = figure.took_ms <= figure.goal_ms;
         table.row([
             Cell::from(figure.what.as_str()),
             Cell::number(figure.took_ms, 1),
-            Cell::number(figure.goal_ms, 0),
-            Cell::from(if reached { "yes" } else { "no" }),
         ]);
         bars.push((format!("Tepui, {}", figure.what), figure.took_ms));
     }
@@ -149,7 +145,6 @@ fn one_replay(options: &Options, trace: &Trace) -> Figure {
     Figure {
         what: format!("one replay, {arrivals} arrivals, FGDq40"),
         took_ms,
-        goal_ms: GOAL_REPLAY_MS,
     }
 }
 
@@ -160,7 +155,7 @@ fn all_replays(options: &Options, trace: &Trace) -> Figure {
     for seed in 1..=SEEDS {
         let mut random = SplitMix64::new(seed);
         let order = Order {
-            // Use the arrivals of the published order, in which some tasks arrive twice.
+            // Use the arrivals of the stored order, in which some tasks arrive twice.
             arrivals: trace.order.arrivals.clone(),
             machines: random.shuffled(workload.machines.len()),
         };
@@ -172,13 +167,12 @@ fn all_replays(options: &Options, trace: &Trace) -> Figure {
         });
         assert!(
             done.iter().all(|failed| *failed > 0),
-            "more is asked for than there is"
+            "the arrivals should exceed the cluster's capacity"
         );
     });
     Figure {
         what: format!("{} replays: ten policies, ten seeds", runs.len()),
         took_ms,
-        goal_ms: GOAL_ALL_MS,
     }
 }
 
@@ -196,14 +190,13 @@ fn compaction(options: &Options, trace: &Trace) -> Figure {
         let machines = in_parallel(&seeds, |seed| compaction.machines(*seed));
         assert!(
             machines.iter().all(Option::is_some),
-            "all of it fits at first"
+            "the tasks should fit before any machine is removed"
         );
     });
     let machines = Cell::from(workload.machines.len()).shown();
     Figure {
         what: format!("compaction of {machines} machines, {} tries", seeds.len()),
         took_ms,
-        goal_ms: GOAL_COMPACT_MS,
     }
 }
 
@@ -214,12 +207,7 @@ fn scores(trace: &Trace, report: &mut Report) {
         order,
         measure,
     } = trace;
-    let mut table = Table::new(&[
-        "policy",
-        "scores if all machines were asked",
-        "scores",
-        "saved",
-    ]);
+    let mut table = Table::new(&["policy", "scores without caching", "scores", "saved"]);
     for policy in [Policy::FirstFit, Policy::Fgd, Policy::FgdQ40] {
         let free = workload.free(&order.machines);
         let asked_all = order.arrivals.len() as f64 * free.len() as f64;
@@ -236,13 +224,13 @@ fn scores(trace: &Trace, report: &mut Report) {
         ]);
     }
     report.text(
-        "What is done about the cost of scores: a placement changes one machine, so for each \
-         shape of task a tournament tree over all machines is kept, and brought up to date only \
-         with the machines that changed since a task of that shape came last. A machine's \
-         fragment is kept too, so that a score measures only what would be after the placement; \
-         classes that need the same of a GPU are measured together. The plain search over all \
-         machines, and the measure by its definition, class by class, are kept as oracles of the \
-         tests, which compare every placement.",
+        "The planner avoids most score computations. A placement changes only one machine, so the \
+         planner keeps a tournament tree of all machines for each task shape, and updates only the \
+         machines that changed since the last task of that shape. It also caches each machine's \
+         fragmentation, so a score computes only the state after the placement, and it evaluates \
+         task classes with the same GPU demand together. Tests compare every placement with a \
+         plain search over all machines that computes fragmentation from its definition, class by \
+         class.",
     );
     report.table(table);
 }

@@ -7,9 +7,6 @@ use clap::Args;
 use serde::Deserialize;
 use tepui_render::Table;
 
-/// The goal, for the time and for the master's CPU time.
-const PERCENT_MAX: f64 = 5.0;
-
 /// The recorder's work, and the state machine to compare it with.
 const PARTS: profile::Parts = &[
     ("Tap::begin_segment", "recorder: copying the state"),
@@ -27,10 +24,10 @@ const PARTS: profile::Parts = &[
 /// How large the cluster is, and how often it is measured.
 #[derive(Args, Debug)]
 pub struct Options {
-    /// Agents.
+    /// How many agents are simulated.
     #[arg(long, default_value_t = 1_000)]
     agents: u32,
-    /// Tasks that run in the end.
+    /// How many tasks are launched.
     #[arg(long, default_value_t = 200_000)]
     tasks: u32,
     /// Pairs of runs, one with the recorder and one without.
@@ -82,12 +79,16 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     };
     let mut pairs = Vec::new();
     for pair in 0..options.pairs {
-        // The order changes, so that a host that gets slower or faster favours neither.
-        let first_off = (pair % 2 == 0).then(|| measure("off")).transpose()?;
-        let on = measure(&options.size)?;
-        pairs.push((first_off.map_or_else(|| measure("off"), Ok)?, on));
+        // The order alternates, so that a host that gets slower or faster favours neither.
+        if pair % 2 == 0 {
+            let off = measure("off")?;
+            pairs.push((off, measure(&options.size)?));
+        } else {
+            let on = measure(&options.size)?;
+            pairs.push((measure("off")?, on));
+        }
     }
-    let mut table = Table::new(&["", "off", "on", "cost", "lowest", "highest", "goal"]);
+    let mut table = Table::new(&["", "off", "on", "cost", "lowest", "highest"]);
     for (index, name) in ["seconds", "master's CPU seconds", "master's peak MiB"]
         .iter()
         .enumerate()
@@ -98,18 +99,13 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
             .iter()
             .map(|(off, on)| 100.0 * (on[index] / off[index] - 1.0));
         let [lowest, median, highest] = spread(costs);
-        let goal = match index {
-            2 => String::new(),
-            _ if median <= PERCENT_MAX => format!("{PERCENT_MAX} %: met"),
-            _ => format!("{PERCENT_MAX} %: missed"),
-        };
         let percents = [median, lowest, highest].map(|cost| format!("{cost:+.1} %"));
         let cells = [(*name).to_owned(), format!("{off:.2}"), format!("{on:.2}")];
-        table.row(cells.into_iter().chain(percents).chain([goal]));
+        table.row(cells.into_iter().chain(percents));
     }
     let mut report = Report::new("The cost of the flight recorder", SIMULATED);
     report.text(format!(
-        "One master as a real process launches {tasks} tasks on {agents} simulated agents as fast \
+        "One master, a real process, launches {tasks} tasks on {agents} simulated agents as fast \
          as it can, as in the report on tasks. Each of {} pairs has one run with \
          `--recording_size={}` and one with `off`. The table has the medians of both kinds, and \
          the median, the lowest and the highest cost within a pair. The master's CPU time includes \

@@ -1,4 +1,4 @@
-//! Measures the schedulers of services and of jobs on real processes, and checks their goals.
+//! Measures the schedulers of services and of jobs on real processes.
 
 use super::{Error, Figures, at, real_isolation};
 use crate::{Report, Setup};
@@ -12,12 +12,12 @@ use tepui_render::Table;
 /// What to run.
 #[derive(Args, Debug)]
 pub struct Options {
-    /// A hundredth of the apps and jobs, and one round. The results are not for publishing.
+    /// Run one round with a hundredth of the apps and jobs. The results are not for publishing.
     #[arg(long)]
     quick: bool,
     /// Multiplies the time limit of each part, for a slow host or a build without optimisation.
-    #[arg(long, default_value_t = 1)]
-    patience: u32,
+    #[arg(long, alias = "patience", default_value_t = 1)]
+    timeout_factor: u32,
 }
 
 /// One run of `tepui measure schedulers`.
@@ -26,8 +26,8 @@ struct Part {
     size: u32,
     seconds: u32,
     text: String,
-    /// The name of a duration in the output, its description, and its goal in milliseconds.
-    rows: &'static [(&'static str, &'static str, Option<u32>)],
+    /// The name of a duration in the output, and its description.
+    rows: &'static [(&'static str, &'static str)],
 }
 
 /// The output of `tepui measure schedulers`.
@@ -38,10 +38,9 @@ struct Measured {
 }
 
 fn small_parts() -> [Part; 3] {
-    const SCALED: &[(&str, &str, Option<u32>)] = &[(
+    const SCALED: &[(&str, &str)] = &[(
         "running",
         "from the PUT until 100 instances are listed as running",
-        Some(1_000),
     )];
     let part = |name, seconds, text: &str, rows| Part {
         name,
@@ -70,13 +69,13 @@ fn small_parts() -> [Part; 3] {
             70,
             "Three masters and three instances of `tepui service`. The time is from the signal to \
              the leading instance until another one has stored a change. A stopped process keeps \
-             its connections open, like a host that falls silent. A lost host takes the leading \
+             its connections open, like an unresponsive host. A lost host takes the leading \
              master with it, so that master receives the same signal.",
             &[
-                ("kill", "after `kill -9`", Some(1_000)),
-                ("stop", "after SIGSTOP", Some(5_000)),
-                ("kill_host", "a lost host: both after `kill -9`", Some(300)),
-                ("stop_host", "a lost host: both after SIGSTOP", Some(5_000)),
+                ("kill", "after `kill -9`"),
+                ("stop", "after SIGSTOP"),
+                ("kill_host", "a lost host: both after `kill -9`"),
+                ("stop_host", "a lost host: both after SIGSTOP"),
             ],
         ),
     ]
@@ -94,29 +93,26 @@ fn large_parts(apps: u32) -> [Part; 2] {
             size: apps,
             seconds: 100,
             text: format!(
-                "{apps} applications with {tasks} instances, on one master and {agents} simulated \
+                "{apps} apps with {tasks} instances, on one master and {agents} simulated \
                  agents. They are posted one by one by 200 clients, while another client opens the \
                  event stream and never reads it."
             ),
             rows: &[
-                ("posted", "all applications are stored", None),
-                ("running", "all instances run", None),
-                ("list", "`GET /v2/apps`", Some(200)),
-                ("list_tasks", "`GET /v2/apps?embed=apps.tasks`", None),
+                ("posted", "all apps are stored"),
+                ("running", "all instances run"),
+                ("list", "`GET /v2/apps`"),
+                ("list_tasks", "`GET /v2/apps?embed=apps.tasks`"),
                 (
                     "first_step",
-                    "from an upgrade's PUT until an agent has its first task",
-                    Some(100),
+                    "from a rolling update's PUT until an agent has its first task",
                 ),
                 (
                     "failover",
                     "from `kill -9` of the leader until the next one has stored a change",
-                    Some(2_000),
                 ),
                 (
                     "failover_launch",
                     "from that kill until an agent has the change's task",
-                    None,
                 ),
             ],
         },
@@ -125,17 +121,13 @@ fn large_parts(apps: u32) -> [Part; 2] {
             size: jobs,
             seconds: 40,
             text: format!(
-                "{jobs} jobs, of which {due} are due in the same second, on one master and \
+                "{jobs} jobs, of which {due} are scheduled for the same second, on one master and \
                  {job_agents} simulated agents. A job has started when an agent has its task."
             ),
             rows: &[
-                ("posted", "all jobs are stored, up to 10,000 at once", None),
-                ("first", "from the scheduled time to the first start", None),
-                (
-                    "last",
-                    "from the scheduled time to the last start",
-                    Some(5_000),
-                ),
+                ("posted", "all jobs are stored, up to 10,000 at once"),
+                ("first", "from the scheduled time to the first start"),
+                ("last", "from the scheduled time to the last start"),
             ],
         },
     ]
@@ -153,12 +145,12 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     report.text(format!(
         "Masters and schedulers are real processes, and share one host with the agents and the \
          client. A simulated agent is a connection that reports each task as running at once. \
-         A goal is met if the longest of the rounds ({rounds}) meets it."
+         The tables show the median and the longest time. Rounds: {rounds}."
     ));
     let mut failures = Vec::new();
     for part in small_parts().into_iter().chain(large_parts(apps)) {
         eprintln!("measuring: {}", part.name);
-        let seconds = part.seconds.saturating_mul(options.patience);
+        let seconds = part.seconds.saturating_mul(options.timeout_factor);
         let measured =
             measure(binary, &part, rounds, seconds).unwrap_or_else(|Error(why)| Measured {
                 error: Some(why),
@@ -170,13 +162,13 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
             report.text(format!("This part did not finish. It failed while {why}."));
             failures.push(format!("{}: {why}", part.name));
         }
-        // After each part, so that an interruption loses only the current one.
+        // Write after each part, so that an interruption loses only the current one.
         report.write(setup, "schedulers")?;
     }
-    match failures.is_empty() {
-        true => Ok(()),
-        false => Err(Error(failures.join("\n"))),
+    if failures.is_empty() {
+        return Ok(());
     }
+    Err(Error(failures.join("\n")))
 }
 
 fn measure(binary: &Path, part: &Part, rounds: u32, seconds: u32) -> Result<Measured, Error> {
@@ -193,18 +185,14 @@ fn measure(binary: &Path, part: &Part, rounds: u32, seconds: u32) -> Result<Meas
 }
 
 fn table(part: &Part, measured: &Measured) -> Table {
-    let mut table = Table::new(&["ms", "median", "longest", "goal", "met"]);
-    for (name, description, goal) in part.rows {
+    let mut table = Table::new(&["ms", "median", "longest"]);
+    for (name, description) in part.rows {
         let figures = measured.times.get(*name);
         let shown = |ms: Option<f64>| ms.map_or(String::from("missing"), |ms| format!("{ms:.0}"));
-        let is_met = |goal: u32| figures.is_some_and(|figures| figures.max_ms <= f64::from(goal));
-        let verdict = goal.map_or("", |goal| if is_met(goal) { "yes" } else { "no" });
         table.row([
             (*description).to_owned(),
             shown(figures.map(|figures| figures.p50_ms)),
             shown(figures.map(|figures| figures.max_ms)),
-            goal.map(|goal| goal.to_string()).unwrap_or_default(),
-            verdict.to_owned(),
         ]);
     }
     table

@@ -1,4 +1,4 @@
-//! What TLS and rights cost, in paired runs, and how long a host takes to join.
+//! What TLS and permission checks cost, in paired runs, and how long a host takes to join.
 
 use super::{Error, at, real_isolation};
 use crate::{Report, Setup};
@@ -11,10 +11,6 @@ use std::time::Instant;
 use tepui_render::Table;
 use tepui_testkit::ports::free_ports;
 
-/// The most that a secure cluster may take, as a multiple of an open one.
-const RATIO_GOAL: f64 = 1.1;
-const JOIN_GOAL_MS: f64 = 2_000.0;
-
 /// How to measure.
 #[derive(Args, Debug)]
 pub struct Options {
@@ -23,8 +19,8 @@ pub struct Options {
     pairs: u8,
 }
 
-/// The arguments of `tepui measure`, and its rows: a description, the place of the figure in the
-/// output, and the factor that makes milliseconds of it.
+/// The arguments of `tepui measure`, and its rows: a description, the JSON pointer to the figure
+/// in the output, and the factor that converts it to milliseconds.
 type Trial = (&'static str, &'static [(&'static str, &'static str, f64)]);
 
 const TRIALS: [Trial; 4] = [
@@ -82,15 +78,14 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     let isolation = real_isolation(setup)? + " Simulated agents start no process.";
     let mut report = Report::new("What security costs", &isolation);
     report.text(format!(
-        "Each measurement runs on an insecure cluster and on a secure one, in {pairs} pairs \
-         whose order alternates. On the secure one, all connections use TLS, and the client has \
-         the operator's token. The clients share the host's cores, so their side of TLS counts \
-         too. A run's figure for failovers is the mean of 25, because the parts pause at random \
-         before they try again. Each `GET /v2/apps` has a new connection. The table has the \
-         medians of the runs, and the median of the pairs' ratios."
+        "Each measurement runs on an insecure cluster and on a secure one, in {pairs} pairs whose \
+         order alternates. On the secure one, all connections use TLS, and the client has the \
+         operator's token. The clients share the host's cores, so their side of TLS counts too. A \
+         run's figure for failovers is the mean of 25, because the components wait a random time \
+         before they retry. Each `GET /v2/apps` has a new connection. The table has the medians of \
+         the runs, and the median of the pairs' ratios."
     ));
-    let goal = format!("at most {RATIO_GOAL}");
-    let mut table = Table::new(&["ms", "open", "secure", "ratio", "range of ratios", &goal]);
+    let mut table = Table::new(&["ms", "insecure", "secure", "ratio", "range of ratios"]);
     for (arguments, rows) in TRIALS {
         let runs: Result<Vec<_>, _> = (0..pairs).map(|n| pair(setup, arguments, n)).collect();
         let runs = runs?;
@@ -109,7 +104,7 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     report.write(setup, "security")
 }
 
-/// The outputs of an open run and of a secure one.
+/// The outputs of an insecure run and of a secure one.
 fn pair(setup: &Setup, arguments: &str, number: u8) -> Result<[Value; 2], Error> {
     eprintln!("{arguments}: pair {}", number + 1);
     let mut outputs = [Value::Null, Value::Null];
@@ -125,36 +120,34 @@ fn pair(setup: &Setup, arguments: &str, number: u8) -> Result<[Value; 2], Error>
     Ok(outputs)
 }
 
-/// The least, the median and the greatest.
+/// The minimum, the median and the maximum.
 fn spread(mut all: Vec<f64>) -> [f64; 3] {
     all.sort_by(f64::total_cmp);
     [all[0], all[all.len() / 2], all[all.len() - 1]]
 }
 
-fn verdict(is_met: bool) -> String {
-    String::from(if is_met { "yes" } else { "no" })
-}
-
-fn row(name: &str, open: &[f64], secure: &[f64]) -> [String; 6] {
-    let ratios = secure.iter().zip(open).map(|(secure, open)| secure / open);
+fn row(name: &str, insecure: &[f64], secure: &[f64]) -> [String; 5] {
+    let ratios = secure
+        .iter()
+        .zip(insecure)
+        .map(|(secure, insecure)| secure / insecure);
     let [least, ratio, greatest] = spread(ratios.collect());
     [
         name.to_owned(),
-        format!("{:.1}", spread(open.to_vec())[1]),
+        format!("{:.1}", spread(insecure.to_vec())[1]),
         format!("{:.1}", spread(secure.to_vec())[1]),
         format!("{ratio:.2}"),
         format!("{least:.2} to {greatest:.2}"),
-        verdict(ratio <= RATIO_GOAL),
     ]
 }
 
-/// The process of `tepui init` or `join`. It stops its parts on SIGTERM.
+/// The process of `tepui init` or `join`. It stops its components on SIGTERM.
 struct Host(Child);
 
 impl Drop for Host {
     fn drop(&mut self) {
         let pid = nix::unistd::Pid::from_raw(self.0.id().cast_signed());
-        // It may have ended already.
+        // The process may have exited already.
         let _ = nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGTERM);
         let _ = self.0.wait();
     }
@@ -171,14 +164,14 @@ fn host(mut command: Command, directory: &Path, is_master: bool) -> Result<Host,
     let mut host = Host(command.stdout(Stdio::piped()).spawn()?);
     let output = BufReader::new(host.0.stdout.as_mut().expect("it is piped"));
     let mut lines = output.lines().map_while(Result::ok);
-    match lines.any(|line| line.starts_with("ready ")) {
-        true => Ok(host),
-        false => Err(Error(String::from("a host has ended before it was ready"))),
+    if lines.any(|line| line.starts_with("ready ")) {
+        return Ok(host);
     }
+    Err(Error(String::from("a host exited before it was ready")))
 }
 
 fn joins(binary: &Path, count: u8) -> Result<Table, Error> {
-    let mut table = Table::new(&["ms", "median", "longest", "goal", "met"]);
+    let mut table = Table::new(&["ms", "median", "longest"]);
     for (name, purpose) in [
         ("an agent", "agent"),
         ("a master with both schedulers", "master"),
@@ -189,14 +182,12 @@ fn joins(binary: &Path, count: u8) -> Result<Table, Error> {
             name.to_owned(),
             format!("{median:.0}"),
             format!("{longest:.0}"),
-            format!("{JOIN_GOAL_MS:.0}"),
-            verdict(longest <= JOIN_GOAL_MS),
         ]);
     }
     Ok(table)
 }
 
-/// Founds a cluster, and returns the milliseconds in which a second host joins it.
+/// Creates a cluster, and returns how many milliseconds a second host takes to join it.
 fn join(binary: &Path, purpose: &str) -> Result<f64, Error> {
     let directory = tempfile::tempdir()?;
     let tepui = |arguments: &[&str]| {
@@ -216,7 +207,7 @@ fn join(binary: &Path, purpose: &str) -> Result<f64, Error> {
     let line = printed
         .lines()
         .find_map(|line| line.trim().strip_prefix("tepui "))
-        .ok_or_else(|| Error(String::from("tepui token has printed no command")))?;
+        .ok_or_else(|| Error(String::from("tepui token printed no join command")))?;
     let command = tepui(&line.split(' ').collect::<Vec<_>>());
     let start = Instant::now();
     let _second = host(command, directory.path(), purpose == "master")?;
@@ -230,6 +221,6 @@ mod tests {
     #[test]
     fn the_ratio_is_that_of_pairs_so_a_slow_minute_does_not_count() {
         let row = row("x", &[10.0, 100.0, 20.0], &[12.0, 105.0, 21.6]);
-        assert_eq!(row[1..], ["20.0", "21.6", "1.08", "1.05 to 1.20", "yes"]);
+        assert_eq!(row[1..], ["20.0", "21.6", "1.08", "1.05 to 1.20"]);
     }
 }

@@ -18,19 +18,19 @@ use tepui_testkit::soak::{self, Outcome, Seen};
 /// What to run.
 #[derive(Args, Debug)]
 pub struct Options {
-    /// For how many minutes new rounds begin.
+    /// For how many minutes new rounds are started.
     #[arg(long, default_value_t = 30.0)]
     minutes: f64,
-    /// The seed of all faults; drawn and printed if it is not given.
+    /// The seed of all faults; by default a random seed is chosen and printed.
     #[arg(long)]
     seed: Option<u64>,
     /// The number of the first round, to repeat a round that failed.
     #[arg(long, default_value_t = 0)]
     round: u64,
-    /// Masters.
+    /// How many masters run.
     #[arg(long, default_value_t = 3)]
     masters: usize,
-    /// Agents.
+    /// How many agents run.
     #[arg(long, default_value_t = 3)]
     agents: usize,
     /// Tasks that run from the first to the last round.
@@ -42,7 +42,8 @@ pub struct Options {
     /// Only faults of this kind, such as `leader cut off`, each alone; several may be given.
     #[arg(long, value_name = "KIND", value_parser = kind)]
     only: Vec<String>,
-    /// Run a secure cluster, whose certificates last only SECONDS, so that they expire in faults.
+    /// Run a secure cluster, whose certificates last only SECONDS, so that they expire during
+    /// faults.
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "20")]
     secure: Option<u64>,
     /// Print the outcome as JSON, and nothing else, to standard output. No report is written.
@@ -60,7 +61,7 @@ fn kind(text: &str) -> Result<String, String> {
     let kinds = soak::plan::kinds();
     match kinds.iter().any(|kind| kind == text) {
         true => Ok(text.to_owned()),
-        false => Err(format!("it is one of: {}", kinds.join(", "))),
+        false => Err(format!("expected one of: {}", kinds.join(", "))),
     }
 }
 
@@ -68,14 +69,14 @@ fn kind(text: &str) -> Result<String, String> {
 /// remains after it.
 ///
 /// # Errors
-/// If a promise was broken, or the cluster could not be started.
+/// If an invariant was violated, or the cluster could not be started.
 pub fn run(options: &Options, setup: &Setup) -> Result<ExitCode, Error> {
     match contain() {
         Ok(Contained::Over(code)) => return Ok(code),
         Ok(Contained::Go) => {}
         Err(error) => eprintln!(
-            "Runs without namespaces of its own ({error}): should it be killed, end what it \
-             started yourself."
+            "Runs without namespaces of its own ({error}): if it is killed, you must stop its \
+             child processes yourself."
         ),
     }
     let binary = setup.tepui()?;
@@ -112,8 +113,8 @@ pub fn run(options: &Options, setup: &Setup) -> Result<ExitCode, Error> {
     let round = options.round + outcome.rounds;
     let logs = directory.keep();
     Err(Error(format!(
-        "a promise was broken in round {round}\n  promised: {}\n  seen:     {}\n  logs:     {}\n  \
-         repeat:   {} --round {round}",
+        "an invariant was violated in round {round}\n  expected: {}\n  seen:     {}\n  \
+         logs:     {}\n  repeat:   {} --round {round}",
         failure.promised,
         failure.seen,
         logs.display(),
@@ -132,13 +133,15 @@ fn perform(soak: &soak::Options, json: bool) -> Result<Outcome, Error> {
     let outcome = runtime.block_on(async {
         let stop = Arc::clone(&soak.stop);
         tokio::spawn(async move {
-            // A second Ctrl-C exits immediately. The kernel then ends all other processes of the
+            // A second Ctrl-C exits immediately. The kernel then kills all other processes of the
             // namespace.
             while tokio::signal::ctrl_c().await.is_ok() {
                 if stop.swap(true, Ordering::Relaxed) {
                     std::process::exit(130);
                 }
-                eprintln!("ending after this round's checks; once more ends at once");
+                eprintln!(
+                    "stopping after this round's checks; press Ctrl-C again to stop immediately"
+                );
             }
         });
         let mut tell = |seen: &Seen| {
@@ -221,7 +224,7 @@ fn summary(outcome: &Outcome) -> String {
     let Outcome { writes, .. } = outcome;
     format!(
         "{} faults in {} rounds, {:.0} minutes; {} acknowledged registry writes, {} tasks: \
-         none lost, none twice, nothing left behind",
+         none lost, none duplicated, nothing left behind",
         outcome.faults.len(),
         outcome.rounds,
         outcome.seconds / 60.0,
@@ -231,23 +234,24 @@ fn summary(outcome: &Outcome) -> String {
 }
 
 fn report(options: &Options, seed: u64, outcome: &Outcome, setup: &Setup) -> Result<(), Error> {
-    // A failure of this question must not hide the result of a long run.
+    // A failure to query the isolation must not hide the result of a long run.
     let isolation = real_isolation(setup).unwrap_or_else(|Error(why)| format!("unknown: {why}"));
     let mut report = Report::new(options.title(), &isolation);
     report.text(match &outcome.failure {
         None => format!("Passed: {}.", summary(outcome)),
         Some(failure) => format!(
-            "Failed after {} faults. Promised: {}. Seen: {}",
+            "Failed after {} faults. Expected: {}. Seen: {}",
             outcome.faults.len(),
             failure.promised,
             failure.seen
         ),
     });
     report.text(format!(
-        "{} masters, {} agents and two schedulers as real processes, while {} operators write to \
-         the registry and tasks come and go. Times of faults that happened alone, in seconds: of \
-         a leader from the fault's beginning, as others take over; of all others from its end. \
-         The seed was {seed}.",
+        "{} masters, {} agents and two schedulers run as real processes, while {} operators write \
+         to the registry and tasks come and go. Recovery times are in seconds, and count only \
+         faults that did not overlap with another. For a leader they are measured from the start \
+         of the fault, because another master takes over. For all other processes they are \
+         measured from its end. The seed was {seed}.",
         options.masters, options.agents, options.writers
     ));
     outcome.replays.iter().for_each(|one| report.text(one));
@@ -290,7 +294,7 @@ fn report(options: &Options, seed: u64, outcome: &Outcome, setup: &Setup) -> Res
     {
         report.plot("soak", plot(&kinds));
     }
-    let mut usage = Table::new(&["most used by a", "memory, MiB", "open files", "threads"]);
+    let mut usage = Table::new(&["peak usage", "memory, MiB", "open files", "threads"]);
     for (kind, most) in &outcome.usage.most {
         let figures = [most.resident_kib >> 10, most.files, most.threads];
         let figures = figures.map(|figure| figure.to_string());

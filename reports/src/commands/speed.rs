@@ -1,4 +1,4 @@
-//! Compares the speed of the simulator with its goals and with public simulators.
+//! Compares the speed of the simulator with that of public simulators.
 
 use super::{Error, SIMULATED, at, children_cpu, target_directory};
 use crate::criterion::estimates;
@@ -6,7 +6,7 @@ use crate::{Report, Setup, profile};
 use clap::Args;
 use std::fs;
 use std::process::Command;
-use tepui_benches::sim_speed::{GOAL_LOG_ONLY, GOAL_WHOLE_CLUSTER, LOG_ONLY, PEERS, WHOLE_CLUSTER};
+use tepui_benches::sim_speed::{LOG_ONLY, PEERS, WHOLE_CLUSTER};
 use tepui_render::Table;
 
 /// Whether to measure.
@@ -18,7 +18,7 @@ pub struct Options {
     /// Measure with few samples. The results are not exact enough to publish.
     #[arg(long)]
     quick: bool,
-    /// Also show where a run that misses its goal spends its time. This needs symbols.
+    /// Also show where each run spends its time. This requires `perf` and a binary with symbols.
     #[arg(long)]
     perf: bool,
 }
@@ -30,33 +30,23 @@ pub struct Options {
 pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     let mut report = Report::new("Simulator speed", SIMULATED);
     report.text(
-        "Events a second of CPU time, on one core and with all checks on; the median of several \
-         runs of one seed. Public simulators' rates are of messages or events of tokio programs, \
-         measured on this kind of machine.",
+        "Events per second of CPU time, on one core and with all checks enabled. Each figure is \
+         the median of several runs of one seed. The rates of the public simulators count messages \
+         or events of tokio programs, and were measured on the same kind of machine.",
     );
-    let mut table = Table::new(&["run", "events", "events/s", "goal", "reached"]);
+    let mut table = Table::new(&["run", "events", "events/s"]);
     let mut bars = Vec::new();
-    let mut missed = Vec::new();
-    for (name, goal, scenario) in [
-        ("log-only", GOAL_LOG_ONLY, LOG_ONLY),
-        ("whole-cluster", GOAL_WHOLE_CLUSTER, WHOLE_CLUSTER),
-    ] {
-        let (events, seconds) = match options.no_measure {
-            true => from_benchmark(name)?,
-            false => measure(setup, name, scenario, if options.quick { 1 } else { RUNS })?,
+    let mut rates = Vec::new();
+    for (name, scenario) in [("log-only", LOG_ONLY), ("whole-cluster", WHOLE_CLUSTER)] {
+        let (events, seconds) = if options.no_measure {
+            from_benchmark(name)?
+        } else {
+            measure(setup, name, scenario, if options.quick { 1 } else { RUNS })?
         };
         let rate = events as f64 / seconds;
-        table.row([
-            name.to_owned(),
-            events.to_string(),
-            format!("{rate:.0}"),
-            format!("{goal:.0}"),
-            if rate >= goal { "yes" } else { "no" }.to_owned(),
-        ]);
+        table.row([name.to_owned(), events.to_string(), format!("{rate:.0}")]);
         bars.push((format!("Tepui, {name}"), rate));
-        if rate < goal {
-            missed.push((name, rate, goal, scenario));
-        }
+        rates.push((name, rate, scenario));
     }
     bars.extend(PEERS.iter().map(|(name, rate)| ((*name).to_owned(), *rate)));
     report.table(table);
@@ -66,12 +56,11 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
         "events per second",
         bars,
     );
-    for (name, rate, goal, scenario) in missed {
+    for (name, rate, scenario) in rates {
         let cost_ns = 1e9 / rate;
-        let wanted_ns = 1e9 / goal;
         report.text(format!(
-            "What holds {name} back: an event of it costs {cost_ns:.0} ns, all that it causes \
-             included; the goal leaves {wanted_ns:.0} ns."
+            "In the {name} run, an event costs {cost_ns:.0} ns, including all the work that it \
+             causes."
         ));
         if options.perf {
             explain(setup, name, scenario, &mut report)?;

@@ -10,10 +10,10 @@ use tepui_render::Table;
 /// How large the cluster is.
 #[derive(Args, Debug)]
 pub struct Options {
-    /// Agents.
+    /// How many agents are simulated.
     #[arg(long, default_value_t = 10_000)]
     agents: u32,
-    /// Tasks that they run together.
+    /// The total number of tasks on all agents.
     #[arg(long, default_value_t = 100_000)]
     tasks: u32,
     /// Schedulers that are subscribed.
@@ -38,7 +38,7 @@ struct Measured {
     master_bytes: u64,
 }
 
-/// How fast the web interface answers.
+/// The response times of the web UI.
 #[derive(Deserialize)]
 struct Pages {
     first_ms: f64,
@@ -51,7 +51,7 @@ struct Pages {
 const MESOS_TASKS: u32 = 1_000;
 const MESOS_STATE_BYTES: u64 = 720_049;
 const MESOS_STATE_P50_MS: f64 = 11.8;
-/// The memory of Mesos' master for each of these tasks, with which it grew from 5.9 MB to 19.5 MB.
+/// The memory of Mesos' master per task: these tasks made it grow from 5.9 MB to 19.5 MB.
 const MESOS_BYTES_PER_TASK: u64 = (19_500_000 - 5_900_000) / 1_000;
 
 fn flags(options: &Options) -> Vec<String> {
@@ -88,13 +88,13 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     let isolation = format!("Tepui: none, its tasks are simulated. {MESOS_ISOLATION}");
     let mut report = Report::new("State of a large cluster", &isolation);
     report.text(format!(
-        "One master as a real process; {} agents that are connections, each back with its tasks \
-         as after an election, {} tasks together; {} schedulers subscribed over HTTP. `GET \
-         /state` is read {} times, one after another, each through a new connection and to its \
-         last byte. Meanwhile, and before that while nothing else is asked, another client makes \
-         small calls that the node itself answers (`GET_WEIGHTS`). The size at which Mesos 1.12.0 \
-         was measured on this kind of machine stands beside it; Mesos handles nothing else while \
-         it writes its state.",
+        "One master runs as a real process. {} simulated agents re-register with {} tasks in \
+         total, as after an election, and {} schedulers subscribe over HTTP. A client reads the \
+         whole response of `GET /state` {} times in sequence, each time on a new connection. \
+         Another client makes small calls that the master's state machine handles (`GET_WEIGHTS`), \
+         first while the master is idle and then during the reads. The table also has the cluster \
+         size at which Mesos 1.12.0 was measured, on the same kind of machine. Mesos handles no \
+         other request while it writes its state.",
         options.agents, options.tasks, options.schedulers, options.reads
     ));
     reads(options, &small, &large, &mut report);
@@ -158,19 +158,18 @@ fn meanwhile(measured: &Measured, report: &mut Report) {
 
 fn pages(measured: &Pages, report: &mut Report) {
     report.text(format!(
-        "The web interface of the same master, while 1000 tasks a second change and 50 other pages \
-         are open. The first page after a pause takes {:.0} ms, because the master copies the \
-         state for it (goal: 1000 ms until there is something to see).",
+        "The next tables measure the web UI of the same master, while 1000 tasks change per second \
+         and 50 other pages are open. The first page after a pause takes {:.0} ms, because the \
+         master copies the state for it.",
         measured.first_ms
     ));
-    let mut table = Table::new(&["pages, ms", "p50", "p99", "longest", "goal, p50"]);
+    let mut table = Table::new(&["pages, ms", "p50", "p99", "longest"]);
     for (name, figures) in &measured.pages {
         table.row([
             name.clone(),
             format!("{:.1}", figures.p50_ms),
             format!("{:.1}", figures.p99_ms),
             format!("{:.1}", figures.max_ms),
-            String::from("100"),
         ]);
     }
     report.table(table);
@@ -203,7 +202,7 @@ fn memory(measured: &Measured, report: &mut Report) {
             measured.bytes_per_scheduler,
             None,
         ),
-        ("all of it, after the reads", measured.master_bytes, None),
+        ("total, after the reads", measured.master_bytes, None),
     ];
     for (name, bytes, mesos) in rows {
         let mesos = mesos.map_or_else(String::new, |bytes| bytes.to_string());

@@ -36,7 +36,7 @@ pub struct Options {
     /// The first seed. Choose one that was never run, to look for new bugs.
     #[arg(long, default_value_t = 1)]
     first: u64,
-    /// Threads.
+    /// How many threads run seeds.
     #[arg(long, default_value_t = 2)]
     jobs: u32,
 }
@@ -99,8 +99,9 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
         }
     }
     report.text(
-        "Every seed draws another cluster's life: processes, hosts, disks, clocks and the network \
-         fail at random, then a quorum is healed and everything must converge.",
+        "Each seed simulates a different history of a cluster. Processes, hosts, disks, clocks and \
+         the network fail at random. Then a quorum of masters is restored, and the cluster must \
+         converge.",
     );
     report.table(figures);
     report.text("How often rare paths were taken, over all seeds:");

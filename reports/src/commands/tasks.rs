@@ -9,10 +9,10 @@ use tepui_render::{Curve, Curves, Plot, Shape, Table};
 /// How large the cluster is.
 #[derive(Args, Debug)]
 pub struct Options {
-    /// Agents.
+    /// How many agents are simulated.
     #[arg(long, default_value_t = 6_100)]
     agents: u32,
-    /// Tasks that run in the end.
+    /// How many tasks are launched.
     #[arg(long, default_value_t = 2_000_000)]
     tasks: u32,
 }
@@ -43,10 +43,6 @@ struct Point {
     seconds: f64,
 }
 
-/// The goals, for 2,000,000 tasks on a host with two cores.
-const SECONDS_MAX: f64 = 120.0;
-const GIB_MAX: f64 = 4.0;
-
 /// Nomad's "two million container challenge" (HashiCorp, 2020).
 const NOMAD_SECONDS: f64 = 22.0 * 60.0 + 14.0;
 const NOMAD_TASKS: f64 = 2_000_000.0;
@@ -65,7 +61,7 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     let measured: Measured = setup.measure(&arguments)?;
     let mut report = Report::new("Millions of tasks on one master", SIMULATED);
     report.text(format!(
-        "One master as a real process launches {} tasks on {} agents, and all of them run in the \
+        "One master, a real process, launches {} tasks on {} agents, and all of them run in the \
          end. The time is from the first ACCEPT until the last task's `TASK_RUNNING` is \
          acknowledged. One scheduler uses the v1 HTTP API in protobuf. Each ACCEPT launches 40 \
          tasks, and each status update is acknowledged in a call of its own. The agents are \
@@ -92,14 +88,6 @@ fn results(measured: &Measured, report: &mut Report) {
         format!("{:.2}", measured.bytes_peak as f64 / GIB),
     ]);
     table.row([
-        "goal for 2000000 tasks".to_owned(),
-        String::new(),
-        String::new(),
-        format!("{SECONDS_MAX:.0}"),
-        format!("{:.0}", NOMAD_TASKS / SECONDS_MAX),
-        format!("{GIB_MAX:.2}"),
-    ]);
-    table.row([
         "Nomad, with real containers".to_owned(),
         NOMAD_AGENTS.to_string(),
         format!("{NOMAD_TASKS:.0}"),
@@ -110,8 +98,8 @@ fn results(measured: &Measured, report: &mut Report) {
     report.table(table);
     report.text(
         "HashiCorp's run started real containers on 6,100 hosts, with the servers on hosts of \
-         their own. Ours measures the control plane alone, so the two times are not a race: they \
-         show how much of such a run the control plane needs.",
+         their own. This report measures only the control plane, so the two times are not directly \
+         comparable: they show how much of such a run the control plane needs.",
     );
 }
 

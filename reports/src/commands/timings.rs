@@ -23,36 +23,36 @@ const SCENARIOS: [&str; 6] = [
 
 const TIMINGS: [&str; 3] = ["failover", "re-registration", "launch"];
 
-/// The goal for the difference of the medians, in percent of the real one.
-const GOAL_PERCENT: f64 = 25.0;
+/// The simulator counts as accurate if its median is within this percentage of the real median.
+const TOLERANCE_PERCENT: f64 = 25.0;
 
-/// The scenarios run side by side, because they mostly wait. Each begins so much later than the one
-/// before, so that their starts, faults and jobs do not coincide.
+/// The scenarios run side by side, because they mostly wait. Each starts this long after the
+/// previous one, so that their starts, faults and jobs do not coincide.
 const APART: Duration = Duration::from_millis(1_170);
 
-/// Where the two sides differ. The simulator's times are the defaults of its `HostConfig` and
-/// `NetworkConfig`.
+/// Why simulated and real timings differ. The simulator's times are the defaults of its
+/// `HostConfig` and `NetworkConfig`.
 const REASONS: [&str; 4] = [
     "Launch: the simulator gives every launch a fixed 12 ms on its host (10 for the container, 2 \
-     for the process), and each message 0.2 to 2 ms on the network. It computes in no time, and \
-     launches never slow each other down. A real agent creates the sandbox, starts a supervisor, \
-     records the container, and waits until the program runs. Most of a real launch is the start \
-     of the container, between TASK_STARTING and TASK_RUNNING in the agent's log. This work needs \
-     a core, so it takes longer on a busy host and when many tasks start at once. On a fast, idle \
-     host it can take less than the simulator assumes: here the messages cross no wire, and tasks \
-     have no isolation.",
+     for the process), and each message 0.2 to 2 ms on the network. Computation takes no simulated \
+     time, and launches never slow each other down. A real agent creates the sandbox, starts a \
+     supervisor, records the container, and waits until the program runs. Most of a real launch is \
+     the start of the container, between TASK_STARTING and TASK_RUNNING in the agent's log. This \
+     work needs a core, so it takes longer on a busy host and when many tasks start at once. On a \
+     fast, idle host it can take less than the simulator assumes: here the messages cross no wire, \
+     and tasks have no isolation.",
     "Failover and re-registration in `crash` and `rolling_restart`: the connections break at \
-     once, so nobody waits for a timeout. On an idle host, most of the time is random waits, by \
+     once, so no node waits for a timeout. On an idle host, most of the time is random waits, by \
      the same code on both sides: up to 40 ms until a follower asks for votes, and up to 100 ms \
      between the first attempts of an agent or a scheduler to find the leader. An attempt that \
      comes before the election, or goes to the dead master, costs another wait. So single \
      failovers can differ tenfold, and the two medians by a quarter, through chance alone.",
-    "The simulator also gives no time to some real work after a crash: the kernel ends the \
+    "The simulator also does not model some real work after a crash: the kernel tears down the \
      process before it closes its sockets, and all other nodes then connect, handle messages and \
      write their logs at once, on the cores of one host. A later election makes more attempts \
      fail, so a few ms of such work can add a whole wait.",
-    "The other faults break no connection at once, so failover and re-registration mostly wait \
-     for timeouts, which depend little on the host. The election timeout is drawn from 900 to \
+    "The other faults do not break connections immediately, so failover and re-registration mostly \
+     wait for timeouts, which depend little on the host. The election timeout is drawn from 900 to \
      1,800 ms on both sides, so these medians vary between runs too.",
 ];
 
@@ -72,7 +72,7 @@ pub struct Options {
 /// # Errors
 /// If a run did not pass.
 pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
-    let goal = format!("within {GOAL_PERCENT} %");
+    let tolerance = format!("within {TOLERANCE_PERCENT} %");
     let mut table = Table::new(&[
         "scenario",
         "timing",
@@ -80,7 +80,7 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
         "real",
         "real samples",
         "difference",
-        goal.as_str(),
+        tolerance.as_str(),
     ]);
     let is_wanted = |name: &&str| options.only.is_empty() || options.only.iter().any(|n| n == name);
     let names = SCENARIOS.into_iter().filter(is_wanted);
@@ -106,7 +106,7 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
             let simulated = simulated?;
             let real = real?;
             let percent = 100.0 * (simulated - real) / real;
-            let is_within = percent.abs() <= GOAL_PERCENT;
+            let is_within = percent.abs() <= TOLERANCE_PERCENT;
             table.row([
                 name.to_owned(),
                 timing.to_owned(),
@@ -164,7 +164,7 @@ fn median(sorted: &[f64]) -> Option<f64> {
     Some(upper.midpoint(sorted[(sorted.len() - 1) / 2]))
 }
 
-/// There must be a sample.
+/// The range from the first to the third quartile. `sorted` must not be empty.
 fn middle_half(sorted: &[f64]) -> String {
     let [low, high] = [1, 3].map(|quarters| sorted[sorted.len() * quarters / 4]);
     format!("{low:.0} to {high:.0}")

@@ -15,12 +15,12 @@ use std::process::Command;
 use std::time::Duration;
 use tepui_render::Table;
 
-/// The variable that names the binary to compare with.
-pub const FORMER: &str = "TEPUI_FORMER";
+/// The environment variable with the path of the binary to compare with.
+pub const BASELINE_VARIABLE: &str = "TEPUI_FORMER";
 
 const PROGRAM: &str = "/bin/true";
 
-/// How long the agent's keeper may take to clean up after a task. That work counts too.
+/// How long the agent's watchdog may take to clean up after a task. That work counts too.
 const CLEAN_UP: Duration = Duration::from_secs(6);
 
 /// The kernel counts CPU time in steps of this many ms.
@@ -33,12 +33,12 @@ const KERNEL: u32 = 2;
 #[derive(Args, Debug)]
 pub struct Options {
     /// The `tepui` to compare with, built with the same profile.
-    #[arg(long, env = FORMER)]
-    former: PathBuf,
+    #[arg(long, alias = "former", env = BASELINE_VARIABLE)]
+    baseline: PathBuf,
     /// How many tasks each run has.
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..))]
     tasks: u32,
-    /// How many runs each binary has, for each way to launch.
+    /// How many runs each binary gets, with concurrent launches and again with sequential ones.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     pairs: u32,
 }
@@ -47,11 +47,11 @@ pub struct Options {
 #[derive(Clone, Copy, Debug)]
 struct Cost {
     agent: f64,
-    /// The processes that stay beside the agent.
+    /// The agent's long-lived children: its watchdog and its launcher.
     resident: f64,
-    /// The processes of containers, with the program.
+    /// The containers' processes, including the task's program.
     container: f64,
-    /// The kernel's own threads, also for the work of other processes.
+    /// The kernel's own threads, including their work for other processes.
     kernel: f64,
 }
 
@@ -69,8 +69,8 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     if !nix::unistd::geteuid().is_root() {
         return Err(Error(String::from("only root can isolate containers")));
     }
-    let former = at(options.former.display(), options.former.canonicalize())?;
-    let binaries = [former.as_path(), setup.tepui()?];
+    let baseline = at(options.baseline.display(), options.baseline.canonicalize())?;
+    let binaries = [baseline.as_path(), setup.tepui()?];
     let isolation = isolation_of(binaries[1])?;
     if isolation != isolation_of(binaries[0])? {
         return Err(Error(String::from(
@@ -81,12 +81,11 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     report.text(format!(
         "The CPU time for one task that runs `{PROGRAM}` as `nobody`, in user space and in the \
          kernel, from the launch to the removal of its container. Each run has a new cluster and \
-         {} tasks. The binaries take turns, {} times; the figures are medians. The former binary \
-         is `{}`. The figures include the program: to start and end it without Tepui takes {:.2} \
-         ms here.",
+         {} tasks. The binaries take turns, {} times; the figures are medians. The baseline binary \
+         is `{}`. The figures include the program: running it without Tepui takes {:.2} ms here.",
         options.tasks,
         options.pairs,
-        version_of(&former),
+        version_of(&baseline),
         program_alone(options.tasks)?,
     ));
     for (name, together) in [("at most 64 at a time", true), ("one at a time", false)] {
@@ -116,7 +115,7 @@ fn isolation_of(binary: &Path) -> Result<String, Error> {
 
 fn table(name: &str, pairs: &[[Cost; 2]]) -> Table {
     let title = format!("{name}, ms for a task");
-    let mut table = Table::new(&[&title, "former", "this", "ratio", "lowest", "highest"]);
+    let mut table = Table::new(&[&title, "baseline", "measured", "ratio", "lowest", "highest"]);
     let mut row = |name: &str, part: fn(&Cost) -> f64| {
         let sorted = |of: &dyn Fn(f64, f64) -> f64| {
             let mut all: Vec<f64> = pairs
@@ -139,9 +138,9 @@ fn table(name: &str, pairs: &[[Cost; 2]]) -> Table {
         table.row([name.to_owned()].into_iter().chain(figures));
     };
     row("the agent", |cost| cost.agent);
-    row("its keeper and launcher", |cost| cost.resident);
+    row("its watchdog and launcher", |cost| cost.resident);
     row("the container's processes", |cost| cost.container);
-    row("together (goal: a ratio of 0.5)", Cost::total);
+    row("total", Cost::total);
     row("with the kernel's threads", |cost| {
         cost.total() + cost.kernel
     });

@@ -10,9 +10,9 @@ use tepui_testkit::cluster::{Cluster, Plan};
 use tepui_testkit::framework::{Framework, Received, amount};
 
 /// How long a task may take to reach a state.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The number of the agent in the cluster.
+/// The agent's node index in the cluster.
 const AGENT: usize = 1;
 
 pub(super) struct Driver {
@@ -35,7 +35,7 @@ pub(super) struct Work {
     /// `ContainerInfo`, or `Null`.
     pub(super) container: Value,
     pub(super) cpus: f64,
-    /// In megabytes.
+    /// The task's memory, in megabytes.
     pub(super) memory: f64,
 }
 
@@ -50,7 +50,7 @@ impl Work {
         }
     }
 
-    /// A small task that runs a line in a shell.
+    /// A small task that runs a shell command.
     pub(super) fn line(line: &str) -> Work {
         Work {
             command: json!({ "value": line }),
@@ -74,7 +74,7 @@ impl Driver {
         })?;
         let runtime = runtime()?;
         runtime
-            .block_on(cluster.wait_for_all_agents(PATIENCE))
+            .block_on(cluster.wait_for_all_agents(TIMEOUT))
             .map_err(Error)?;
         let (sender, events) = channel();
         let framework = Framework::subscribe(cluster.address(0), 0, true, sender)?;
@@ -89,7 +89,7 @@ impl Driver {
         })
     }
 
-    /// Mesos' names of what isolates the agent's containers.
+    /// The agent's isolators, by their Mesos names.
     pub(super) fn isolation(&self) -> Result<String, Error> {
         let state = runtime()?
             .block_on(self.cluster.ask(AGENT, "/state"))
@@ -157,7 +157,7 @@ impl Driver {
                 return Ok(*at);
             }
             if self.has_ended(id) {
-                return Err(Error(format!("{id} ended, and never was {state}")));
+                return Err(Error(format!("{id} terminated without reaching {state}")));
             }
             self.receive()?;
         }
@@ -184,7 +184,7 @@ impl Driver {
 
     /// Waits for an event.
     pub(super) fn receive(&mut self) -> Result<(), Error> {
-        let (_, event) = self.events.recv_timeout(PATIENCE)?;
+        let (_, event) = self.events.recv_timeout(TIMEOUT)?;
         self.note(event)
     }
 

@@ -1,4 +1,4 @@
-//! What containers cost that do nothing.
+//! Measures the CPU time and memory that idle containers cost.
 
 use super::driver::{Driver, Work};
 use crate::commands::Error;
@@ -15,15 +15,15 @@ const TOGETHER: usize = 50;
 /// The costs of many containers.
 #[derive(Debug)]
 pub(super) struct Idle {
-    /// The share of one core that the agent and the processes beside the programs use, in percent.
+    /// The share of one core that the agent and the containers' helper processes use, in percent.
     pub(super) cpu: f64,
-    /// The memory of the processes beside one program, in KiB. Pages that they share count once.
+    /// The memory of one container's helper processes, in KiB. Pages that they share count once.
     pub(super) beside_kib: f64,
     /// How much the agent grows with each container, in KiB.
     pub(super) agent_kib: f64,
 }
 
-/// Starts containers, measures them, and ends them.
+/// Starts containers, measures them, and kills them.
 pub(super) fn measure(driver: &mut Driver, count: usize, directory: &str) -> Result<Idle, Error> {
     let before = memory_kib(driver.agent());
     let work = Work::program(&["/bin/sleep", "1000000"]);
@@ -72,7 +72,7 @@ fn is_helper(pid: u32) -> bool {
     ["tepui-container", "tepui-init"].contains(&name.trim_end())
 }
 
-/// The memory of a process. Each shared page counts by the number of processes that share it.
+/// The memory of a process. Each shared page is divided by the number of processes that share it.
 fn memory_kib(pid: u32) -> u64 {
     let text = fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).unwrap_or_default();
     let line = text.lines().find_map(|line| line.strip_prefix("Pss:"));

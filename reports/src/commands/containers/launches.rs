@@ -22,7 +22,7 @@ pub(super) fn one_by_one(driver: &mut Driver, count: usize, work: &Work) -> Resu
     Ok(Figures::of(times))
 }
 
-/// Launches many short tasks. Returns how many ran a second. An error means that one was lost.
+/// Launches many short tasks. Returns how many ran per second. An error means that one was lost.
 pub(super) fn many(driver: &mut Driver, count: usize, work: &Work) -> Result<f64, Error> {
     let start = Instant::now();
     let mut running = VecDeque::new();
@@ -43,7 +43,7 @@ pub(super) fn many(driver: &mut Driver, count: usize, work: &Work) -> Result<f64
 }
 
 /// As [`one_by_one`], for tasks with an image that the agent has pulled before. `None` if the tools
-/// that make an image are missing.
+/// that build an image are missing.
 pub(super) fn with_image(driver: &mut Driver, count: usize) -> Result<Option<Figures>, Error> {
     if !available(&["docker-registry", "umoci", "skopeo", "busybox"]) {
         return Ok(None);

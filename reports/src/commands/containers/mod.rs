@@ -1,5 +1,5 @@
 //! Measures what containers cost: the time to start them, what stays in memory, and how well they
-//! are separated.
+//! are isolated.
 
 pub mod cost;
 mod driver;
@@ -9,6 +9,7 @@ mod neighbours;
 
 pub use neighbours::answer;
 
+use super::launch::MESOS_IDLE_LAUNCH_MS;
 use super::{Error, LAUNCH_OR_CONTAINERS};
 use crate::{Report, Setup};
 use clap::Args;
@@ -25,7 +26,7 @@ pub struct Options {
     /// How many are started as fast as possible.
     #[arg(long, default_value_t = 3_000)]
     many: usize,
-    /// How many run without doing anything.
+    /// How many idle containers run at the same time.
     #[arg(long, default_value_t = 1_000)]
     idle: usize,
     /// How many seconds each phase with neighbours takes.
@@ -42,7 +43,7 @@ struct Figures {
 }
 
 impl Figures {
-    /// Of at least one duration.
+    /// Computes the statistics. `times` must not be empty.
     fn of(mut times: Vec<Duration>) -> Figures {
         times.sort_unstable();
         let at = |share: f64| {
@@ -56,15 +57,9 @@ impl Figures {
         }
     }
 
-    fn row(&self, name: &str, goal: &str) -> [String; 5] {
+    fn row(&self, name: &str) -> [String; 4] {
         let ms = |value: f64| format!("{value:.2}");
-        [
-            name.to_owned(),
-            ms(self.p50),
-            ms(self.p99),
-            ms(self.max),
-            goal.to_owned(),
-        ]
+        [name.to_owned(), ms(self.p50), ms(self.p99), ms(self.max)]
     }
 }
 
@@ -84,8 +79,8 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     let isolation = describe_isolation(&driver)?;
     let mut report = Report::new("Containers", &isolation);
     report.text(
-        "One master and one agent as real processes on loopback. The framework and the measured \
-         containers use the same cores.",
+        "One master and one agent run as real processes on loopback. The framework and the \
+         measured containers use the same cores.",
     );
     report.text(LAUNCH_OR_CONTAINERS);
     launches(options, &mut driver, &mut report)?;
@@ -100,7 +95,7 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     report.write(setup, "containers")
 }
 
-/// How the measured binary isolates tasks on this host. It starts an agent to ask it, because that
+/// How the measured binary isolates tasks on this host. This starts an agent, because the answer
 /// depends on the user and on the kernel.
 pub(super) fn real_isolation(setup: &Setup) -> Result<String, Error> {
     let directory = tempfile::tempdir()?;
@@ -118,36 +113,29 @@ fn describe_isolation(driver: &Driver) -> Result<String, Error> {
 fn launches(options: &Options, driver: &mut Driver, report: &mut Report) -> Result<(), Error> {
     let work = Work::program(&["/bin/true"]);
     launches::one_by_one(driver, 5, &work)?;
-    let mut table = Table::new(&[
-        "from ACCEPT to TASK_RUNNING, ms",
-        "p50",
-        "p99",
-        "longest",
-        "goal",
-    ]);
+    let mut table = Table::new(&["from ACCEPT to TASK_RUNNING, ms", "p50", "p99", "longest"]);
     let plain = launches::one_by_one(driver, options.single, &work)?;
-    table.row(plain.row("a program of the host", "10"));
+    table.row(plain.row("a program of the host"));
     match launches::with_image(driver, options.single)? {
-        Some(image) => table.row(image.row("an image that is cached", "30")),
+        Some(image) => table.row(image.row("an image that is cached")),
         None => eprintln!("left out: containers with images"),
     }
     report.text(format!(
-        "{} containers of each kind, one after another:",
+        "{} containers of each kind, started one at a time:",
         options.single
     ));
     report.table(table);
+    report.text(format!(
+        "For a program of the host, Mesos 1.12.0 takes {MESOS_IDLE_LAUNCH_MS} ms. It was measured \
+         with the driver of the `launch` report, and enforced no limits."
+    ));
     let rate = launches::many(driver, options.many, &work)?;
-    let mut table = Table::new(&["many containers", "a second", "lost", "goal"]);
+    let mut table = Table::new(&["many containers", "per second", "lost"]);
     let name = format!(
         "{} programs of the host, at most 64 at a time",
         options.many
     );
-    table.row([
-        name,
-        format!("{rate:.0}"),
-        String::from("0"),
-        String::from("300"),
-    ]);
+    table.row([name, format!("{rate:.0}"), String::from("0")]);
     report.table(table);
     Ok(())
 }
@@ -159,26 +147,23 @@ fn idle(
     report: &mut Report,
 ) -> Result<(), Error> {
     let idle = idle::measure(driver, options.idle, directory)?;
-    let mut table = Table::new(&["containers that do nothing", "measured", "goal"]);
+    let mut table = Table::new(&["idle containers", "measured"]);
     let rows = [
         (
             "CPU time of the agent and all helpers, % of a core",
             idle.cpu,
-            "1",
         ),
         (
             "memory of the helpers, MB for each container",
             idle.beside_kib / 1e3,
-            "3",
         ),
         (
             "memory of the agent, MB for each container",
             idle.agent_kib / 1e3,
-            "",
         ),
     ];
-    for (name, value, goal) in rows {
-        table.row([name.to_owned(), format!("{value:.2}"), goal.to_owned()]);
+    for (name, value) in rows {
+        table.row([name.to_owned(), format!("{value:.2}")]);
     }
     report.text(format!("{} containers that sleep:", options.idle));
     report.table(table);
@@ -186,20 +171,14 @@ fn idle(
 }
 
 fn separation(options: &Options, driver: &mut Driver, report: &mut Report) -> Result<(), Error> {
-    let mut table = Table::new(&[
-        "response time of a task, ms",
-        "p50",
-        "p99",
-        "longest",
-        "goal",
-    ]);
+    let mut table = Table::new(&["response time of a task, ms", "p50", "p99", "longest"]);
     for (name, figures) in neighbours::measure(driver, options.seconds)? {
-        table.row(figures.row(name, ""));
+        table.row(figures.row(name));
     }
     report.text(
         "A task with cpus:1 answers small requests, one every 2 ms. Its neighbours have cpus:0.1 \
-         and mem:256. The memory hog uses more until the kernel ends it, and starts again at once. \
-         The fork bomb starts as many processes as it may.",
+         and mem:256. The memory hog allocates memory until the kernel kills it, and restarts \
+         immediately. The fork bomb starts as many processes as its limit allows.",
     );
     report.table(table);
     Ok(())

@@ -12,7 +12,7 @@ use tepui_testkit::ports::free_ports;
 /// The pause between two requests.
 const PAUSE: Duration = Duration::from_millis(2);
 
-/// Uses more and more memory until the kernel ends it.
+/// Uses more and more memory until the kernel kills it.
 const HOG: &str = "head -c 4000000000 /dev/zero | tail -c 3900000000 > /dev/null";
 
 /// Starts more and more processes, each of which does the same.
@@ -61,7 +61,7 @@ pub(super) fn measure(
             driver.catch_up()?;
             for (id, work) in &mut running {
                 if driver.has_ended(id) {
-                    // The kernel has ended it. The next one does the same.
+                    // The kernel killed this neighbour, so launch a replacement.
                     *id = driver.launch(std::slice::from_ref(work))?.0.remove(0);
                 }
             }

@@ -60,9 +60,7 @@ pub(super) fn build(scratch: &Path, patch: Option<&Path>) -> Result<PathBuf, Err
         ]);
         let output = at("patch", command.arg(patch).current_dir(&source).output())?;
         if !output.status.success() {
-            return Err(Error(
-                "the patch does not apply any more: make it anew".into(),
-            ));
+            return Err(Error("the patch no longer applies: regenerate it".into()));
         }
     }
     // This example is the smallest program with all simulated schedulers. The profile of the tests

@@ -37,7 +37,7 @@ pub struct Options {
     /// their earlier results.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// Leave out the bugs that were found with the code of this checkout.
+    /// Skip the bugs that were already found with the code of this checkout.
     #[arg(long)]
     resume: bool,
     /// Plant nothing: only list the patches with their earlier results.
@@ -49,14 +49,14 @@ pub struct Options {
     /// Give up a search at the first seed that ends after this time.
     #[arg(long, default_value_t = 600)]
     seconds: u64,
-    /// Searches for each bug, each from another seed; the table shows their median.
+    /// How many searches each bug gets, each from another seed; the table shows their median.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..))]
     repeats: u64,
     /// Also shrink the first run that finds a bug. The scenario and its page stay in the directory
     /// `shrunk` of --scratch.
     #[arg(long)]
     shrink: bool,
-    /// Where the scratch copy and its build live.
+    /// The directory for the scratch copy and its build.
     #[arg(long, default_value = "target/mutants")]
     scratch: PathBuf,
 }
@@ -71,7 +71,7 @@ struct Mutant {
 
 /// How many seeds each search ran.
 #[derive(Default)]
-struct Found {
+struct Searches {
     /// The searches that found the bug, sorted.
     seeds: Vec<u64>,
     by: Vec<String>,
@@ -235,11 +235,11 @@ fn write(
     ));
     report.text(
         "Each bug is planted alone in a copy of the source. A search runs the scenario with one \
-         seed after another until a check fails, and each search begins at another seed. A patch \
-         called `cure` removes the protection that its scenario was written for. `MESOS-947`, \
-         `Marathon 712` and the like are tickets of those projects about a similar bug. \
-         A shrunk scenario is the output of `tepui sim shrink`, comments included. It fails with \
-         the bug, and passes without it.",
+         seed after another until a check fails, and each search starts at a different seed. A \
+         patch whose name starts with `cure` removes the protection that its scenario was written \
+         for. `MESOS-947`, `Marathon 712` and the like are tickets of those projects about a \
+         similar bug. A shrunk scenario is the output of `tepui sim shrink`, comments included. It \
+         fails with the bug, and passes without it.",
     );
     let mut table = Table::new(&[
         "patch",
@@ -324,9 +324,17 @@ fn read_mutant(patch: &Path) -> Result<Mutant, Error> {
     })
 }
 
-fn test(options: &Options, faulty: &Path, sound: &Path, mutant: &Mutant) -> Result<Found, Error> {
+fn test(
+    options: &Options,
+    faulty: &Path,
+    sound: &Path,
+    mutant: &Mutant,
+) -> Result<Searches, Error> {
     let mut found = search(options, faulty, sound, mutant)?;
-    found.lines = found.first.filter(|_| options.shrink).map(|seed| {
+    if !options.shrink {
+        return Ok(found);
+    }
+    found.lines = found.first.map(|seed| {
         let programs = shrink::Programs { faulty, sound };
         let run = (&*mutant.scenario, seed);
         shrink::run(&options.scratch, &programs, &mutant.name, run)
@@ -339,7 +347,7 @@ fn search(
     program: &Path,
     control: &Path,
     mutant: &Mutant,
-) -> Result<Found, Error> {
+) -> Result<Searches, Error> {
     let simulate = |program: &Path, first: u64, last: u64| {
         let mut command = Command::new(program);
         command
@@ -355,7 +363,7 @@ fn search(
             .stderr(Stdio::null());
         command
     };
-    let mut found = Found::default();
+    let mut found = Searches::default();
     for first in (0..options.repeats).map(|repeat| repeat * 1_000_000) {
         let started = Instant::now();
         let mut child = simulate(program, first, first + options.seeds - 1).spawn()?;
@@ -403,12 +411,12 @@ fn search(
     Ok(found)
 }
 
-fn median(found: &Found) -> Option<u64> {
+fn median(found: &Searches) -> Option<u64> {
     let searches = found.seeds.len() + found.missed.len();
     found.seeds.get(searches / 2).copied()
 }
 
-fn range(found: &Found) -> String {
+fn range(found: &Searches) -> String {
     let missed = found.missed.len();
     let searches = found.missed.len() + found.seeds.len();
     let limit = found.missed.iter().min().unwrap_or(&0);
@@ -440,16 +448,16 @@ mod tests {
 
     #[test]
     fn a_missed_search_counts_as_longer_than_any_that_found() {
-        let found = Found {
+        let found = Searches {
             seeds: vec![3, 9],
             missed: vec![40],
-            ..Found::default()
+            ..Searches::default()
         };
         assert_eq!(median(&found), Some(9));
-        let mostly_missed = Found {
+        let mostly_missed = Searches {
             seeds: vec![3],
             missed: vec![40, 25],
-            ..Found::default()
+            ..Searches::default()
         };
         assert_eq!(
             (median(&mostly_missed), range(&mostly_missed).as_str()),

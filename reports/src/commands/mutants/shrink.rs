@@ -37,7 +37,7 @@ pub(super) fn run(
     if passes(programs.faulty, &[Path::new("--html"), &page])? {
         return Err(Error(format!("{} passes with the bug", file.display())));
     }
-    // Shrinking can slip to a scenario that no cluster could pass.
+    // Shrinking can produce a scenario that fails even without the bug.
     if !passes(programs.sound, &[])? {
         return Err(Error(format!("{} fails without the bug", file.display())));
     }
