@@ -315,7 +315,6 @@ fn service_ports_stay_and_are_exclusive(bench: &mut Bench) -> Checked {
     )?;
     bench.maybe_fail_over()?;
     let mut first = bench.rebuilt(&first, Program::GOOD);
-    let mut fixed = fixed;
     first.ports.push(first.ports[0].clone());
     fixed.ports[0].service_port = 0;
     bench.change(put(&[&first, &fixed]))?;
