@@ -162,7 +162,7 @@ impl Waiting {
             return Ok(lines);
         }
         let masters = self.masters.addresses().join(",");
-        why_waiting(&masters, &self.wanted()?, &self.role, &ask)
+        why_waiting(&masters, &self.wanted()?, &self.role, &ask).map_err(|error| error.to_string())
     }
 
     /// The amounts of one task, as in `cpus=1,mem=64`.

@@ -55,7 +55,7 @@ fn a_pymesos_scheduler_that_does_not_reconcile_is_caught() {
     let Some(output) = keeper(&scenario, &[]) else {
         return;
     };
-    ends(&output, 4, "of its tasks run, the scenario demands 3");
+    ends(&output, 4, "of its tasks run, but the scenario requires 3");
     ends(&output, 4, "--seed 1 --speed 100 --patience 2min -- ");
     ends(&keeper(&scenario, &["--reconcile"]).unwrap(), 0, "PASSED");
 }
@@ -182,5 +182,5 @@ fn a_run_without_a_scheduler_is_refused() {
     let run = tepui().args(["sim", "run"]).arg(&scenario).output();
     ends(&run.unwrap(), 2, "use `tepui sim serve`");
     let output = serve(&scenario).args(["--", "false"]).output().unwrap();
-    ends(&output, 2, "ended before it subscribed");
+    ends(&output, 2, "exited before it subscribed");
 }

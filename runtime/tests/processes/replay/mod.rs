@@ -236,14 +236,14 @@ fn refusals(bytes: &[u8], file: &Path) {
         }
     };
     let end = bytes.len() - rest.len();
-    check(&bytes[..end + 5], 0, "is cut after");
+    check(&bytes[..end + 5], 0, "is truncated after");
     check(&start, 0, "no input to compare");
-    replay(&[], Path::new("/dev/zero"), 2, &["no regular file"]);
+    replay(&[], Path::new("/dev/zero"), 2, &["not a regular file"]);
     // A tick at time 0 without effects, at which the node panicked.
     let panicked = frame(format::STEPS, &[0, 0, 0, 0, 0, 2]);
     check(&[&start[..], &panicked].concat(), 1, "the replay does not");
     check(&bytes[..start.len() - 5], 2, "before its first state");
-    check(b"name: a scenario\n", 2, "no flight recording");
+    check(b"name: a scenario\n", 2, "not a flight recording");
     check(b"", 2, "has no recording");
     let mut damaged = bytes.to_vec();
     damaged[end - 1] ^= 1;

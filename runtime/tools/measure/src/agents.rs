@@ -24,7 +24,8 @@ impl Agent {
     /// Never: the id is made of letters and digits.
     #[must_use]
     pub fn id(&self) -> AgentId {
-        AgentId::new(&format!("agent-{:05}", self.index)).expect("made of letters and digits")
+        AgentId::new(&format!("agent-{:05}", self.index))
+            .expect("the ID contains only letters and digits")
     }
 
     /// The message with which the agent reregisters after an election, with these tasks.
@@ -47,8 +48,8 @@ impl Agent {
             hostname: format!("host-{:05}.example", self.index),
             ip: "127.0.0.1".to_owned(),
             port: 5051,
-            resources: resources.expect("written correctly"),
-            attributes: attributes.expect("written correctly"),
+            resources: resources.expect("the resources are valid"),
+            attributes: attributes.expect("the resources are valid"),
             domain: None,
             host: None,
         };
@@ -71,7 +72,7 @@ impl Agent {
 ///
 /// # Errors
 /// If the master does not accept a connection.
-pub async fn start<F>(
+pub(crate) async fn start<F>(
     count: usize,
     address: &str,
     run: impl Fn(Agent, Wire) -> F,

@@ -28,7 +28,7 @@ use tepui_node::node::fresh_rng;
 use tokio::sync::{Notify, mpsc, oneshot};
 
 /// How long the election of a leader may take.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The size of a new journal. Journals are rotated during the measurement, but need not grow.
 const JOURNAL_BYTES: u64 = 64 << 20;
@@ -109,7 +109,7 @@ impl LogPorts {
     fn answer(&self, token: u64, done: bool) {
         let mut waiting = self.waiting.lock();
         if let Some(answer) = waiting.remove(&token) {
-            // The writer may have ended.
+            // The writer may have stopped waiting for the result.
             let _ = answer.send(done);
         }
     }
@@ -198,17 +198,17 @@ async fn receive<R: tokio::io::AsyncRead + Unpin>(
 fn port_of(members: &[MasterInfo], me: MasterId) -> u16 {
     let address = members.iter().find(|member| member.id == me);
     let port = address.and_then(|member| member.address.rsplit(':').next()?.parse().ok());
-    port.expect("an address that was made here")
+    port.expect("the address was built from a valid IP and port")
 }
 
 /// The results for one number of writers.
 #[derive(Clone, Debug, Serialize)]
 pub struct Row {
-    /// How many writers there were, each with one append under way.
+    /// The number of writers, each with one append in flight.
     pub writers: usize,
     /// The size of each value.
     pub value_bytes: usize,
-    /// Durable appends.
+    /// The number of appends that became durable per second.
     pub appends_per_second: f64,
     /// The time from an append until its writer was notified that the value is chosen.
     pub latency: Figures,
@@ -236,7 +236,7 @@ pub struct Report {
 ///
 /// # Errors
 /// When the logs cannot start, or no leader is elected.
-pub async fn measure(
+pub(crate) async fn measure(
     writers: &[usize],
     seconds: u64,
     value_bytes: usize,
@@ -263,8 +263,8 @@ pub async fn measure(
         if let Some(leader) = replicas.iter().find(|r| r.leads.load(Ordering::Acquire)) {
             break leader;
         }
-        if started.elapsed() > PATIENCE {
-            return Err(String::from("nobody leads"));
+        if started.elapsed() > TIMEOUT {
+            return Err(String::from("there is no leader"));
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     };

@@ -1,4 +1,4 @@
-//! The hidden `tepui measure`: figures of real clusters on this host, as JSON.
+//! The hidden command `tepui measure`, which benchmarks real clusters on this host and prints JSON.
 
 use crate::{append, failover, launch, scheduler, schedulers, secure, services, state, tasks};
 use clap::{Args, Subcommand};
@@ -20,8 +20,8 @@ pub struct Flags {
 
 #[derive(Clone, Debug, Subcommand)]
 enum What {
-    /// Kill or stop the leader of three masters, and measure the time until there are a new leader,
-    /// all agents, the scheduler and an offer.
+    /// Kill or stop the leader of three masters, and measure the time until a new leader is
+    /// elected, all agents and the scheduler have reconnected, and the first offer arrives.
     Failover(failover::Settings),
     /// Launch tasks on a running cluster through the scheduler API.
     Launch(launch::Plan),

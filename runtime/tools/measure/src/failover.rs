@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 use tepui_core::model::{CommandInfo, TaskState};
 use tepui_core::resources::{Resources, Role};
 
-/// How long anything may take before the measurement is given up.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The timeout of each step of the measurement.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The pause between two looks at the masters.
+/// The interval at which the masters are polled.
 const LOOK_PAUSE: Duration = Duration::from_millis(2);
 
 const METRICS: &str = "/metrics/snapshot";
@@ -30,7 +30,7 @@ pub enum How {
     Stop,
 }
 
-/// What is measured.
+/// The parameters of a failover measurement.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct Settings {
     /// How the leader is lost.
@@ -73,8 +73,8 @@ pub struct Report {
 /// Kills or stops the leader several times, and measures the recovery.
 ///
 /// # Errors
-/// Says what did not recover in time.
-pub async fn measure(settings: Settings) -> Result<Report, String> {
+/// If the cluster does not recover in time. The message names what is missing.
+pub(crate) async fn measure(settings: Settings) -> Result<Report, String> {
     const MASTERS: usize = 3;
     let directory = tempfile::tempdir().map_err(|error| error.to_string())?;
     let mut cluster = super::secure::start(Plan {
@@ -98,8 +98,8 @@ async fn rounds(cluster: &mut Cluster, settings: Settings) -> Result<Report, Str
         agents,
         tasks,
     } = settings;
-    let (mut leader, _) = cluster.wait_for_leader(PATIENCE).await?;
-    cluster.wait_for_agents(leader, PATIENCE).await?;
+    let (mut leader, _) = cluster.wait_for_leader(TIMEOUT).await?;
+    cluster.wait_for_agents(leader, TIMEOUT).await?;
     let template = Template {
         resources: Resources::parse("cpus:0.1;mem:16", &Role::any())
             .map_err(|error| error.to_string())?,
@@ -113,11 +113,14 @@ async fn rounds(cluster: &mut Cluster, settings: Settings) -> Result<Report, Str
             let running = all.values().filter(|state| **state == TaskState::Running);
             running.count() as u64 == tasks
         };
-        probe.until(PATIENCE, all_run).await?;
+        probe
+            .until(TIMEOUT, all_run)
+            .await
+            .map_err(|error| error.to_string())?;
     }
     let mut series: [Vec<Duration>; 4] = Default::default();
     for _ in 0..kills {
-        cluster.wait_for_replicas(PATIENCE).await?;
+        cluster.wait_for_replicas(TIMEOUT).await?;
         // Wait until the restarted master's links have settled, so that one round does not affect
         // the next.
         tokio::time::sleep(Duration::from_millis(500)).await;
@@ -134,9 +137,15 @@ async fn rounds(cluster: &mut Cluster, settings: Settings) -> Result<Report, Str
         others.retain(|(index, _)| *index == leader);
         let (_, back) = first_with(&mut others, "master/slaves_active", agents).await?;
         let subscribed = |what: &What, _: &_| matches!(what, What::Subscribed(_));
-        let subscribed = probe.until(PATIENCE, subscribed).await?;
+        let subscribed = probe
+            .until(TIMEOUT, subscribed)
+            .await
+            .map_err(|error| error.to_string())?;
         let offered = |what: &What, _: &_| matches!(what, What::Offers(_));
-        let offered = probe.until(PATIENCE, offered).await?;
+        let offered = probe
+            .until(TIMEOUT, offered)
+            .await
+            .map_err(|error| error.to_string())?;
         for (series, at) in series.iter_mut().zip([led, back, subscribed, offered]) {
             series.push(at.saturating_duration_since(lost));
         }
@@ -175,14 +184,14 @@ async fn observers(cluster: &Cluster, leader: usize) -> Result<Vec<(usize, Obser
     Ok(others)
 }
 
-/// Which master first shows this value of a metric, and when.
+/// Waits until a master reports this value of a metric, and returns that master and the time.
 async fn first_with(
     masters: &mut [(usize, Observer)],
     metric: &str,
     value: usize,
 ) -> Result<(usize, Instant), String> {
     let start = Instant::now();
-    while start.elapsed() < PATIENCE {
+    while start.elapsed() < TIMEOUT {
         for (index, observer) in &mut *masters {
             if observer.get(METRICS).await.unwrap_or_default()[metric] == value as f64 {
                 return Ok((*index, Instant::now()));
@@ -190,14 +199,14 @@ async fn first_with(
         }
         tokio::time::sleep(LOOK_PAUSE).await;
     }
-    Err(format!("{metric} is not {value} after {PATIENCE:?}"))
+    Err(format!("{metric} is not {value} after {TIMEOUT:?}"))
 }
 
 /// Writes the results to `path`, or to standard output.
 ///
 /// # Errors
 /// When they cannot be written.
-pub fn write<T: Serialize>(report: &T, path: Option<&Path>) -> Result<(), String> {
+pub(crate) fn write<T: Serialize>(report: &T, path: Option<&Path>) -> Result<(), String> {
     let text = serde_json::to_string_pretty(report).map_err(|error| error.to_string())?;
     match path {
         Some(path) => std::fs::write(path, text + "\n")

@@ -49,7 +49,8 @@ impl Figures {
         /// One hour: nothing that is measured here takes longer.
         const MICROS_MAX: u64 = 3_600_000_000;
         let histogram = Histogram::<u64>::new_with_bounds(1, MICROS_MAX, 3);
-        let mut histogram = histogram.expect("three digits of an hour are allowed");
+        let mut histogram =
+            histogram.expect("three significant digits are valid for a range of one hour");
         for duration in durations {
             let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
             histogram.saturating_record(micros.max(1));

@@ -1,4 +1,4 @@
-//! One master as a real process, and what it uses.
+//! One master as a real process, and its use of memory and CPU.
 
 use super::cluster::own_binary;
 use super::secure;
@@ -14,12 +14,12 @@ use tepui_harness::ports::free_ports;
 use tepui_security::directory::Directory;
 
 /// How long the master may take until a metric has the expected value.
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The unit of CPU time in `/proc`. It is the same on all platforms that we support.
 const TICKS_PER_SECOND: u64 = 100;
 
-/// A master with an empty disk. Its process ends when this value is dropped.
+/// A master that starts with an empty disk. Dropping this value kills its process.
 #[derive(Debug)]
 pub struct Master {
     node: Node,
@@ -32,7 +32,7 @@ impl Master {
     ///
     /// # Errors
     /// If the master does not start.
-    pub async fn start() -> Result<Master, String> {
+    pub(crate) async fn start() -> Result<Master, String> {
         let (_, most) = getrlimit(Limit::RLIMIT_NOFILE).map_err(|error| error.to_string())?;
         setrlimit(Limit::RLIMIT_NOFILE, most, most).map_err(|error| error.to_string())?;
         let master = Master::spawn().map_err(|error| error.to_string())?;
@@ -106,7 +106,7 @@ impl Master {
     ///
     /// # Errors
     /// If that takes too long.
-    pub async fn wait_for(&self, metric: &str, value: f64) -> Result<(), String> {
+    pub(crate) async fn wait_for(&self, metric: &str, value: f64) -> Result<(), String> {
         let client = Client {
             identity: secure::identity(),
             ..Client::default()
@@ -118,7 +118,7 @@ impl Master {
             if metrics == Some(value) {
                 return Ok(());
             }
-            if start.elapsed() > PATIENCE {
+            if start.elapsed() > TIMEOUT {
                 return Err(format!("{metric} is {metrics:?} and not {value}"));
             }
             tokio::time::sleep(Duration::from_millis(200)).await;

@@ -1,9 +1,8 @@
-//! Polls a server over one connection. A TLS handshake for each look would take a fifth of a core
-//! from the cluster that is measured.
+//! Polls a server over one connection. A TLS handshake for each poll would take a fifth of a core
+//! from the cluster under test.
 
 use serde_json::Value;
 use std::io;
-use tepui_harness::PATIENCE;
 use tepui_harness::http::Connection;
 use tokio::task::spawn_blocking;
 
@@ -22,11 +21,17 @@ impl Observer {
     }
 
     /// The JSON at `path`. Fails unless the status is 200.
-    pub async fn get(&mut self, path: &str) -> Result<Value, String> {
+    pub(crate) async fn get(&mut self, path: &str) -> Result<Value, String> {
         let address = self.address.clone();
         let target = path.to_owned();
         let kept = self.connection.take();
-        let open = move || Connection::open_as(&crate::secure::identity(), &address, PATIENCE);
+        let open = move || {
+            Connection::open_as(
+                &crate::secure::identity(),
+                &address,
+                tepui_harness::PATIENCE,
+            )
+        };
         let asked = spawn_blocking(move || {
             let mut connection = kept.map_or_else(open, Ok)?;
             io::Result::Ok((connection.ask("GET", &target, &[], b"")?, connection))
@@ -36,7 +41,7 @@ impl Observer {
         self.connection = Some(connection);
         if response.status != 200 {
             let text = tepui_http::excerpt(&response.text());
-            return Err(format!("{path} answers {}: {text}", response.status));
+            return Err(format!("{path} returned {}: {text}", response.status));
         }
         serde_json::from_slice(&response.body).map_err(|error| format!("{path}: {error}"))
     }

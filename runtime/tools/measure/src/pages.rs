@@ -1,5 +1,5 @@
-//! How fast the web interface of a large cluster answers while the cluster changes and other pages
-//! are open.
+//! Measures how fast the web UI of a large cluster responds while the cluster changes and other
+//! pages are open.
 
 use super::Figures;
 use super::state::{ask, calls_during, calls_idle, timed_reads};
@@ -15,7 +15,7 @@ const OPEN: usize = 50;
 /// The pause between two small calls.
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// What is read repeatedly.
+/// The name and the path of each page that is timed.
 const PAGES: [(&str, &str); 6] = [
     ("overview", "/ui/"),
     ("tasks that run", "/ui/tasks?q=state:running"),
@@ -39,10 +39,10 @@ pub struct Pages {
     pub calls_during_pages: Figures,
 }
 
-/// Reads each page this often.
+/// Reads each page `reads` times.
 ///
 /// # Errors
-/// If the master does not answer.
+/// If the master does not respond.
 pub fn measure(address: &str, reads: usize) -> io::Result<Pages> {
     let calls_idle = calls_idle(address, PAUSE)?;
     let start = Instant::now();
@@ -60,7 +60,7 @@ pub fn measure(address: &str, reads: usize) -> io::Result<Pages> {
     })
 }
 
-/// Opens the stream of changes, and reads it in the background until the master ends.
+/// Opens the stream of changes, and reads it in the background until the master exits.
 fn listen(address: &str) -> io::Result<()> {
     let mut stream =
         Connection::open_as(&crate::secure::identity(), address, tepui_harness::PATIENCE)?;

@@ -23,7 +23,7 @@ use tepui_node::node::framework::FrameworkPorts;
 use tepui_node::node::fresh_rng;
 use tokio::sync::{Notify, mpsc};
 
-/// The most observations that wait to be read. Further ones are dropped.
+/// The capacity of the queue of observations. Further ones are dropped.
 const SEEN_MAX: usize = 1 << 16;
 
 /// Something that the framework observed.
@@ -42,7 +42,7 @@ pub enum What {
 /// An observation and its time.
 #[derive(Clone, Debug)]
 pub struct Seen {
-    /// On the host's clock.
+    /// The time of the observation, on the host's clock.
     pub at: Instant,
     /// What was observed.
     pub what: What,
@@ -79,7 +79,7 @@ impl Probe {
     fn write(&mut self, event: impl FnOnce() -> ledger::Event) {
         if let Some(ledger) = &mut self.ledger {
             let written = ledger.write(event());
-            written.expect("a scheduler cannot go on without its ledger");
+            written.expect("a scheduler cannot continue without its ledger");
         }
     }
 
@@ -138,7 +138,7 @@ impl Probe {
     fn task(&mut self, offer: &Offer, resources: Resources) -> Arc<TaskInfo> {
         self.launched += 1;
         let name = format!("probe-{:06}", self.launched);
-        let task_id = TaskId::new(&name).expect("letters and digits");
+        let task_id = TaskId::new(&name).expect("the ID contains only letters and digits");
         self.write(|| ledger::Event::Launch {
             task: name.clone(),
             agent: offer.agent_id.to_string(),
@@ -246,6 +246,17 @@ impl Logic for Probe {
     const INVARIANTS: &'static [Invariant<Self>] = &[];
 }
 
+/// Why waiting for an observation failed.
+#[derive(Debug, thiserror::Error)]
+pub enum WaitError {
+    /// The framework stopped first.
+    #[error("the framework stopped")]
+    Stopped,
+    /// No matching observation arrived within this time.
+    #[error("timed out after {} s", .0.as_secs())]
+    TimedOut(Duration),
+}
+
 /// A running probe.
 #[derive(Debug)]
 pub struct Running {
@@ -336,9 +347,9 @@ impl Running {
     /// When there is no such observation in time.
     pub async fn until(
         &mut self,
-        patience: Duration,
+        timeout: Duration,
         mut wanted: impl FnMut(&What, &BTreeMap<TaskId, TaskState>) -> bool,
-    ) -> Result<Instant, String> {
+    ) -> Result<Instant, WaitError> {
         let waiting = async {
             while let Some(seen) = self.seen.recv().await {
                 if let What::Task(task_id, state, _) = &seen.what {
@@ -348,11 +359,11 @@ impl Running {
                     return Ok(seen.at);
                 }
             }
-            Err(String::from("the framework ended"))
+            Err(WaitError::Stopped)
         };
-        tokio::time::timeout(patience, waiting)
+        tokio::time::timeout(timeout, waiting)
             .await
-            .unwrap_or_else(|_| Err(format!("waited in vain for {} s", patience.as_secs())))
+            .unwrap_or(Err(WaitError::TimedOut(timeout)))
     }
 
     /// Drops all waiting observations, but updates the states of tasks.
@@ -370,7 +381,7 @@ impl Running {
         self.tasks.values().filter(|s| **s == state).count()
     }
 
-    /// Ends the framework and all its tasks.
+    /// Tears down the framework, which kills all its tasks.
     pub async fn teardown(&self) {
         self.node.input(Input::Stop { teardown: true }).await;
     }

@@ -28,12 +28,12 @@ pub struct Flags {
     command: String,
 }
 
-/// Runs until its standard input ends. Each line of it is a number of tasks to launch, or
+/// Runs until standard input is closed. Each input line is a number of tasks to launch, or
 /// `teardown`.
 ///
 /// # Errors
-/// When the ledger cannot be used, or the framework ended by itself.
-pub async fn run(flags: &Flags) -> Result<(), String> {
+/// When the ledger cannot be used, or the framework stopped unexpectedly.
+pub(crate) async fn run(flags: &Flags) -> Result<(), String> {
     let template = Template {
         resources: Resources::parse(&flags.resources, &Role::any())
             .map_err(|error| format!("--resources: {error}"))?,
@@ -53,13 +53,13 @@ pub async fn run(flags: &Flags) -> Result<(), String> {
     while let Some(line) = lines.recv().await {
         if line == "teardown" {
             running.teardown().await;
-            // There is nothing to wait for but the end of the framework.
+            // No observation matches, so this waits until the framework has stopped.
             let _ = running.until(Duration::from_secs(60), |_, _| false).await;
             return Ok(());
         }
         let more = line
             .parse()
-            .map_err(|error| format!("'{line}' is no number of tasks: {error}"))?;
+            .map_err(|error| format!("'{line}' is not a number of tasks: {error}"))?;
         running.launch(more).await;
         running.catch_up();
     }

@@ -27,13 +27,13 @@ pub struct SecureFlags {
     /// For a secure cluster that runs already: a file with a token.
     #[arg(long, global = true, requires = "ca_file")]
     token_file: Option<PathBuf>,
-    /// The certificate of that cluster's authority.
+    /// The CA certificate of that cluster.
     #[arg(long, global = true, requires = "token_file")]
     ca_file: Option<PathBuf>,
 }
 
 impl SecureFlags {
-    pub fn apply(&self) -> Result<(), String> {
+    pub(crate) fn apply(&self) -> Result<(), String> {
         IS_WANTED.store(self.secure, Ordering::Relaxed);
         let files = self.token_file.as_ref().zip(self.ca_file.as_ref());
         files.map_or(Ok(()), |(token, authority)| log_in(token, authority))
@@ -65,21 +65,21 @@ fn log_in(token_file: &Path, ca_file: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// With `--secure`, how long certificates last.
+/// The lifetime of certificates with `--secure`; `None` without that flag.
 pub fn wanted() -> Option<Duration> {
     IS_WANTED
         .load(Ordering::Relaxed)
         .then_some(certificates::LIFETIME)
 }
 
-/// From now on, all requests are the operator's of this cluster.
-pub fn enter(hosts: &Hosts) -> Result<(), String> {
+/// Authenticates all further requests as the operator of this cluster.
+pub(crate) fn enter(hosts: &Hosts) -> Result<(), String> {
     *HOSTS.lock() = Some(hosts.clone());
     log_in(&hosts.token_file(), &hosts.authority_file())
 }
 
-/// Starts a cluster, and enters it if it is secure.
-pub fn start(plan: Plan) -> Result<Cluster, String> {
+/// Starts a cluster. If it is secure, further requests use its operator's credentials.
+pub(crate) fn start(plan: Plan) -> Result<Cluster, String> {
     let cluster = Cluster::start(plan).map_err(|error| error.to_string())?;
     cluster.hosts().map_or(Ok(()), enter)?;
     Ok(cluster)
@@ -89,7 +89,7 @@ pub fn hosts() -> Option<Hosts> {
     HOSTS.lock().clone()
 }
 
-/// For the harness' clients.
+/// The credentials for the clients of the test harness.
 pub fn identity() -> Identity {
     IDENTITY.lock().clone().unwrap_or_default()
 }

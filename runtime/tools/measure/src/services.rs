@@ -1,5 +1,5 @@
-//! What the service scheduler's own steps cost with many apps. No master is involved: the
-//! offers are made up, and all tasks run at once.
+//! Measures the steps of the service scheduler with many apps. No master is involved: the offers
+//! are synthetic, and all tasks run immediately.
 
 use super::Figures;
 use serde::Serialize;
@@ -27,17 +27,18 @@ pub struct Report {
     apps: usize,
     running: usize,
     stored_bytes: usize,
-    /// One request that creates an app.
+    /// The time to handle one request that creates an app.
     create: Figures,
-    /// One batch of offers of all agents, on which up to 5,000 tasks are launched.
+    /// The time to handle one batch of offers from all agents, which launches up to 5,000 tasks.
     offers: Figures,
-    /// One status of a task.
+    /// The time to handle one status update.
     status: Figures,
-    /// From the request that upgrades an app to its first launches, on offers of all agents.
+    /// The time from the request that updates an app to its first launches, with offers from all
+    /// agents.
     first_step: Figures,
-    /// A snapshot of all apps with their tasks.
+    /// The time to take a snapshot of all apps with their tasks.
     snapshot: Figures,
-    /// From the stored entries to the end of a new leader's first step.
+    /// The time from reading the stored entries to the end of a new leader's first step.
     restore: Figures,
 }
 
@@ -82,7 +83,7 @@ impl Bench {
 
     fn put(&mut self, number: usize, instances: u32, cmd: &str) -> Duration {
         let id = format!("/team-{}/app-{number}", number % 100);
-        let id = PathId::parse(&id).expect("it is an id");
+        let id = PathId::parse(&id).expect("the ID is valid");
         let app = App {
             cmd: Some(cmd.into()),
             instances,
@@ -134,17 +135,17 @@ fn restored(config: &Config, now: Now, term: u64, entries: &Entries) -> Services
 }
 
 fn framework_id() -> FrameworkId {
-    FrameworkId::new("services").expect("it is an id")
+    FrameworkId::new("services").expect("the ID is valid")
 }
 
 fn offer(number: usize) -> Arc<Offer> {
     let resources = format!("cpus:{TASKS_PER_AGENT};mem:1000000;ports:[31000-32000]");
-    let resources: Resources = resources.parse().expect("they are resources");
+    let resources: Resources = resources.parse().expect("the resources are valid");
     let name = format!("agent-{number}");
     Arc::new(Offer {
-        id: OfferId::new(&name).expect("it is an id"),
+        id: OfferId::new(&name).expect("the ID is valid"),
         framework_id: framework_id(),
-        agent_id: AgentId::new(&name).expect("it is an id"),
+        agent_id: AgentId::new(&name).expect("the ID is valid"),
         hostname: name,
         port: 5051,
         role: Role::any(),
@@ -183,7 +184,10 @@ pub fn measure(apps: usize, instances: u32) -> Report {
     while bench.services.statistics().waiting > 0 {
         offers.push(bench.offer());
         let launched = std::mem::take(&mut bench.launched);
-        assert!(!launched.is_empty(), "the offers have room for all tasks");
+        assert!(
+            !launched.is_empty(),
+            "the offers have capacity for all tasks"
+        );
         statuses.extend(launched.iter().map(|task| bench.run(task)));
     }
     let upgrade = |number| bench.put(number, instances, "two") + bench.offer();

@@ -1,4 +1,5 @@
-//! A simulated agent. Its tasks run as soon as it receives them, and end only by a kill.
+//! A simulated agent. Its tasks run as soon as it receives them, and keep running until they are
+//! killed.
 
 use super::agents::Agent;
 use std::sync::Arc;
@@ -25,7 +26,11 @@ const RUNNING: State = (TaskState::Running, v1::TaskState::Running);
 const KILLED: State = (TaskState::Killed, v1::TaskState::Killed);
 
 /// Serves the agent's connection until the master closes it. `observe` sees each message.
-pub async fn run(agent: Agent, stream: Wire, observe: impl Fn(&ToAgent)) -> Result<(), String> {
+pub(crate) async fn run(
+    agent: Agent,
+    stream: Wire,
+    observe: impl Fn(&ToAgent),
+) -> Result<(), String> {
     let text = |error: FrameError| error.to_string();
     let mut stream = halves(stream, FrameRoom::default());
     let mut executor = Executor {

@@ -35,7 +35,7 @@ const FRAMEWORKS: usize = 100;
 /// The time between two changes of tasks, over all agents.
 const CHANGE_INTERVAL: Duration = Duration::from_millis(1);
 
-/// What is measured.
+/// The parameters of a state measurement.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Plan {
     /// How many agents.
@@ -69,7 +69,7 @@ pub struct Report {
     pub calls_idle: Figures,
     /// The duration of this call while one client reads the state repeatedly.
     pub calls_during_state: Figures,
-    /// The web interface, while tasks change.
+    /// The response times of the web UI while tasks change.
     pub pages: Pages,
     /// The master's memory for each agent, in bytes.
     pub bytes_per_agent: u64,
@@ -85,7 +85,7 @@ pub struct Report {
 ///
 /// # Errors
 /// When the master does not register everything in time.
-pub async fn measure(plan: &Plan) -> Result<Report, String> {
+pub(crate) async fn measure(plan: &Plan) -> Result<Report, String> {
     let master = Master::start().await?;
     let empty = master.memory();
     let report = Arc::new(Notify::new());
@@ -152,7 +152,7 @@ fn tasks_of(plan: &Plan, index: usize) -> std::ops::Range<usize> {
 fn framework(index: usize) -> Arc<FrameworkInfo> {
     let id = FrameworkId::new(&format!("framework-{index:03}"));
     Arc::new(FrameworkInfo {
-        id: Some(id.expect("made of letters and digits")),
+        id: Some(id.expect("the ID contains only letters and digits")),
         user: "root".to_owned(),
         name: format!("framework {index}"),
         roles: vec![Role::any()],
@@ -219,9 +219,11 @@ impl Reporter {
     fn task(&self, number: usize) -> TaskReport {
         let owner = &self.frameworks[number % self.frameworks.len()];
         let role = Role::any();
-        let resources = Resources::parse("cpus:0.1;mem:32", &role).expect("written correctly");
+        let resources =
+            Resources::parse("cpus:0.1;mem:32", &role).expect("the resources are valid");
         let info = TaskInfo {
-            task_id: TaskId::new(&format!("task-{number:06}")).expect("letters and digits"),
+            task_id: TaskId::new(&format!("task-{number:06}"))
+                .expect("the ID contains only letters and digits"),
             name: format!("task {number}"),
             agent_id: self.agent.id(),
             resources: resources.allocated_to(&role),
@@ -322,7 +324,7 @@ fn read(address: &str, reads: usize) -> std::io::Result<(usize, Figures, Figures
     Ok((bytes, state, idle, during))
 }
 
-/// Reads a page this often. Returns its length, and the durations.
+/// Reads a page repeatedly. Returns its length, and the duration of each read.
 pub(super) fn timed_reads(
     address: &str,
     path: &str,
@@ -338,7 +340,7 @@ pub(super) fn timed_reads(
     Ok((bytes, Figures::of(times)))
 }
 
-/// Times small calls while nothing else is asked.
+/// Times small calls while the master has no other requests.
 pub(super) fn calls_idle(address: &str, pause: Duration) -> std::io::Result<Figures> {
     const IDLE: Duration = Duration::from_secs(5);
     let start = Instant::now();
@@ -354,8 +356,8 @@ pub(super) fn calls_during<T>(
     let done = Arc::new(AtomicBool::new(false));
     let at = address.to_owned();
     let until = Arc::clone(&done);
-    let goes_on = move || !until.load(Ordering::Acquire);
-    let calls = std::thread::spawn(move || calls_while(&at, pause, goes_on));
+    let should_continue = move || !until.load(Ordering::Acquire);
+    let calls = std::thread::spawn(move || calls_while(&at, pause, should_continue));
     let result = work()?;
     done.store(true, Ordering::Release);
     let during = calls
@@ -365,9 +367,13 @@ pub(super) fn calls_during<T>(
 }
 
 /// Times a small call that the master's state machine answers, repeatedly.
-fn calls_while(at: &str, pause: Duration, goes_on: impl Fn() -> bool) -> std::io::Result<Figures> {
+fn calls_while(
+    at: &str,
+    pause: Duration,
+    should_continue: impl Fn() -> bool,
+) -> std::io::Result<Figures> {
     let mut times = Vec::new();
-    while goes_on() {
+    while should_continue() {
         let start = Instant::now();
         ask(at, "POST", "/api/v1", r#"{"type":"GET_WEIGHTS"}"#)?;
         times.push(start.elapsed());
@@ -384,6 +390,6 @@ pub(super) fn ask(address: &str, method: &str, path: &str, body: &str) -> std::i
     let response = connection.ask(method, path, &headers, body.as_bytes())?;
     match response.status {
         200 => Ok(response.body.len()),
-        status => Err(std::io::Error::other(format!("{path} answers {status}"))),
+        status => Err(std::io::Error::other(format!("{path} returned {status}"))),
     }
 }

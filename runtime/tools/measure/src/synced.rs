@@ -15,7 +15,7 @@ const BLOCK_BYTES: usize = 4_096;
 /// Each thread has a preallocated file of its own. Repeatedly, all threads write and sync a block
 /// at the same time. Returns how long a majority of them took each time.
 pub fn by_threads(threads: usize, directory: &Path) -> io::Result<Vec<Duration>> {
-    assert!(threads > 0, "somebody must write");
+    assert!(threads > 0, "there must be at least one writer");
     let files = (0..threads)
         .map(|number| prepared(&directory.join(format!("sync-{number}"))))
         .collect::<io::Result<Vec<File>>>()?;

@@ -1,4 +1,4 @@
-//! Draws the definitions of apps, as users write them.
+//! Generates random app definitions that resemble those of users.
 
 use serde_json::{Value, json};
 use tepui_core::rng::Rng;
@@ -31,7 +31,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// The kinds that a cluster has at first. Some are listed twice, because they are common.
+    /// The kinds of apps in a new cluster. Common kinds are listed twice.
     pub const USUAL: [Kind; 16] = [
         Kind::Plain,
         Kind::Plain,
@@ -52,7 +52,7 @@ impl Kind {
     ];
 }
 
-/// One of `all`.
+/// A random element of `all`.
 pub fn pick<T: Clone>(rng: &mut Rng, all: &[T]) -> T {
     all[rng.below(all.len() as u64) as usize].clone()
 }
@@ -66,7 +66,7 @@ pub struct Drawn {
 }
 
 impl Drawn {
-    /// `number` makes its id and its port unique.
+    /// Generates an app of this kind. `number` makes its ID and its port unique.
     pub fn new(rng: &mut Rng, kind: Kind, number: usize) -> Drawn {
         let id = match kind {
             Kind::TeamRole => format!("/{TEAM}/app{number}"),
@@ -98,7 +98,7 @@ impl Drawn {
         }
     }
 
-    /// Another version, which may need more or less.
+    /// A new version of the app, which may request more or fewer resources.
     pub fn upgraded(&self, rng: &mut Rng) -> Value {
         let mut new = self.definition.clone();
         let cpus = pick(rng, &[0.25, 0.5, 1.0, 1.5, 2.5]);

@@ -1,4 +1,4 @@
-//! Draws the change that is predicted and then carried out.
+//! Generates the change that is predicted and then applied.
 
 use crate::apps::{Drawn, Kind, pick};
 use crate::cluster::Cluster;
@@ -20,7 +20,7 @@ pub enum Action {
         host: String,
         starts_first: bool,
     },
-    /// The host loses its power for good.
+    /// The host loses power permanently.
     Lose(String),
 }
 
@@ -31,7 +31,7 @@ pub struct Change {
     pub force: bool,
 }
 
-/// An action, and the kind of the app that it names. `hosts` are those that still answer.
+/// A random action, and the kind of the affected app. `hosts` are the hosts that still respond.
 fn draw_action(
     rng: &mut Rng,
     app: Drawn,
@@ -63,8 +63,8 @@ fn draw_action(
 }
 
 impl Change {
-    /// A change of `cluster`, which is in `state`, and the features of both. `None` if no host
-    /// answers, or the change would only test what a program does that has never been seen to run.
+    /// A random change of `cluster`, which is in `state`, and the features of both. `None` if no
+    /// host responds, or if the outcome would depend only on a program that has never run.
     pub fn draw(rng: &mut Rng, cluster: &Cluster, state: &State) -> Option<(Change, Vec<String>)> {
         let agents = state.export.agents.values();
         let answering = agents.filter(|agent| agent.state == AgentState::Connected);
@@ -73,8 +73,7 @@ impl Change {
             return None;
         }
         let app = pick(rng, &cluster.apps);
-        // No tool can know that the checks of a new version will fail too, or those of an app
-        // without tasks.
+        // No tool can predict failing checks of a new version, or of an app without tasks.
         let is_failing = cluster.failing.as_ref() == Some(&app.id);
         let view = state.services.app(&PathId::parse(&app.id).ok()?)?;
         let mut tasks = view.tasks.values();
@@ -92,7 +91,7 @@ impl Change {
         Some((Change { action, force }, features.chain(kind).collect()))
     }
 
-    /// The step of a scenario that carries it out, without its time.
+    /// The scenario step that applies the change, without its time.
     pub fn step(&self) -> Value {
         match &self.action {
             Action::Run(definition) => json!({ "deploy": { "definitions": [definition] } }),
@@ -134,14 +133,14 @@ impl Change {
         }
     }
 
-    /// The request to the scheduler of apps, if it has one.
+    /// The request to the service scheduler, if the change involves one.
     pub fn request(&self) -> Option<tepui_services::Change> {
         use tepui_services::{AppChange, Change as Request, Mode, PathId};
-        let path = |id: &str| PathId::parse(id).expect("it was drawn so");
+        let path = |id: &str| PathId::parse(id).expect("the generated definition is valid");
         Some(match &self.action {
             Action::Run(json) => {
                 tepui_formats::app_or_group(json)
-                    .expect("it was drawn so")
+                    .expect("the generated definition is valid")
                     .0
             }
             Action::Scale(id, count) => Request::Apps {

@@ -1,4 +1,4 @@
-//! Draws a small, tight cluster, and what happens to it before the change.
+//! Generates a small, nearly full cluster, and its history before the change.
 
 use crate::apps::{Drawn, Kind, ROLE, SECRET, TEAM, pick};
 use serde_json::{Value, json};
@@ -35,13 +35,14 @@ pub struct Cluster {
     pub steps: Vec<Value>,
     /// The app whose checks fail from now on.
     pub failing: Option<String>,
-    /// What the history has, for the counts of causes.
+    /// The features of the history, by which the report counts failed changes.
     pub features: Vec<&'static str>,
 }
 
 fn agent(
     rng: &mut Rng,
-    (prefix, number): (&str, usize),
+    prefix: &str,
+    number: usize,
     has_reservation: bool,
     is_remote: bool,
 ) -> Agent {
@@ -137,7 +138,7 @@ impl Cluster {
     /// The resources of each task of the other framework.
     pub const OTHER_TASK: &str = "cpus:0.5;mem:64";
 
-    /// The names of its hosts are `prefix` and a digit.
+    /// Generates a cluster. Each host name is `prefix` followed by a digit.
     pub fn draw(rng: &mut Rng, prefix: &str) -> Cluster {
         let count = 2 + rng.below(4) as usize;
         let kinds = Vec::from_iter((0..count).map(|_| pick(rng, &Kind::USUAL)));
@@ -166,7 +167,7 @@ impl Cluster {
             cluster
                 .features
                 .extend(is_remote.then_some("another region"));
-            let agent = agent(rng, (prefix, number), has_reservation, is_remote);
+            let agent = agent(rng, prefix, number, has_reservation, is_remote);
             cluster.hosts.push(agent.info.hostname.clone());
             let id = agent.info.id.clone().expect("it is valid");
             cluster.empty.agents.insert(id, agent);

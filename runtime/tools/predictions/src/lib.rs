@@ -34,11 +34,12 @@ use std::path::Path;
 use tepui_core::rng::Rng;
 use tools::Prediction;
 
-/// The runs of a rehearsal. If they go well and the change does not, it gets its default number.
+/// The number of runs of a rehearsal. If all pass but the change fails, the rehearsal is repeated
+/// with its default number of runs.
 pub const RUNS: u64 = 4;
 const RUNS_DEFAULT: u64 = 1000;
 
-/// Of this many seeds, one has a history of the random operator.
+/// One in this many seeds uses a history from the simulator's random operator.
 const OPERATED_EVERY: u64 = 3;
 
 impl Results {
@@ -47,13 +48,13 @@ impl Results {
     ///
     /// # Errors
     /// If the simulated cluster breaks an invariant, or a file cannot be written.
-    pub fn add_simulated(&mut self, seed: u64, directory: &Path) -> Result<(), String> {
+    pub fn add_simulated(&mut self, seed: u64, directory: &Path) -> std::io::Result<()> {
         let case = if seed.is_multiple_of(OPERATED_EVERY) {
             operated_case(seed, directory)
         } else {
             drawn_case(seed, directory)
         };
-        if let Some(case) = case? {
+        if let Some(case) = case.map_err(std::io::Error::other)? {
             self.add(case);
         }
         Ok(())
@@ -64,7 +65,7 @@ fn write(directory: &Path, name: &str, text: &dyn ToString) -> Result<(), String
     std::fs::write(directory.join(name), text.to_string()).map_err(|why| why.to_string())
 }
 
-/// `None` if no host is left.
+/// Generates and runs the case of a seed. `None` if no host is left.
 fn drawn_case(seed: u64, directory: &Path) -> Result<Option<Case>, String> {
     let mut rng = Rng::from_seed(seed, "predictions");
     let cluster = Cluster::draw(&mut rng, "host-");

@@ -11,12 +11,12 @@ use tepui_predictions::{Results, Setting, real};
 /// Real cases mostly wait, so each core runs several.
 const REAL_CASES_PER_CORE: usize = 5;
 
-/// Compares what tools predict about random changes with what these changes then do.
+/// Compares the predictions of tools for random changes with the actual outcomes.
 #[derive(Parser)]
 enum Command {
-    /// Carries the changes out in the simulator.
+    /// Applies the changes in the simulator.
     Simulated(Flags),
-    /// Carries the changes out on real processes of this binary.
+    /// Applies the changes to real processes of this binary.
     Real {
         tepui: PathBuf,
         #[command(flatten)]
@@ -84,7 +84,7 @@ fn compare(flags: &Flags, setting: Setting, add: AddCase<'_>) -> io::Result<Exit
         }
         io::Result::Ok(())
     })?;
-    // The planner writes its answers to standard output, so these lines go elsewhere.
+    // The planner writes its results to standard output, so these lines go to standard error.
     for (tool, score) in &results.scores {
         let tool = tool.name();
         let lists = [
@@ -121,7 +121,7 @@ fn main() -> io::Result<ExitCode> {
     match Command::parse() {
         Command::Simulated(flags) => {
             compare(&flags, Setting::Simulated, &|all, seed, directory| {
-                all.add_simulated(seed, directory).map_err(io::Error::other)
+                all.add_simulated(seed, directory)
             })
         }
         Command::Real { tepui, flags } => {

@@ -15,15 +15,15 @@ use tepui_sim_schedulers::operator::{Script, definition, is_broken, overview, se
 
 /// A broken build exits sooner than this after its start.
 const CRASHED_AFTER_MS: i64 = 2000;
-/// After this many orders that no tool predicts, a case is left out.
+/// A case is skipped after this many generated requests that no tool can predict.
 const DRAWS_MAX: usize = 1000;
 
-/// A cluster that is small for the operator's apps.
+/// A cluster that is nearly too small for the operator's apps.
 pub struct Operated {
     cpus: u64,
     mem: u64,
     until_s: u64,
-    /// The time between the operator's last random order and the export.
+    /// The time between the operator's last random request and the export.
     pause_s: u64,
 }
 
@@ -41,7 +41,7 @@ impl Operated {
     ///
     /// # Errors
     /// If the run breaks an invariant.
-    pub fn state(&self, order: Option<&Order>, seed: u64) -> Result<State, String> {
+    pub(crate) fn state(&self, order: Option<&Order>, seed: u64) -> Result<State, String> {
         let Operated {
             cpus,
             mem,
@@ -86,7 +86,7 @@ impl Operated {
 
 /// Whether an app has a broken build of which no task has failed yet. No tool can know that.
 fn has_hidden_defect(state: &State, id: &str) -> bool {
-    let id = PathId::parse(id).expect("the operator has made it");
+    let id = PathId::parse(id).expect("the operator created the definition");
     let failure = state.services.app(&id).and_then(|view| view.last_failure);
     let versions = state.services.launched_versions(&id);
     versions.iter().any(|version| {
@@ -97,7 +97,7 @@ fn has_hidden_defect(state: &State, id: &str) -> bool {
     })
 }
 
-/// The operator's next order that tools predict. A new build works, as these tools assume.
+/// The operator's next request that the tools can predict. New builds work, as the tools assume.
 pub fn draw_change(rng: &mut Rng, state: &State) -> Option<(Order, Change)> {
     let agents = state.export.agents.iter();
     let connected = agents.filter(|(_, agent)| agent.state == AgentState::Connected);
@@ -111,7 +111,7 @@ pub fn draw_change(rng: &mut Rng, state: &State) -> Option<(Order, Change)> {
     }
     let overview = overview(&state.services, &hosts);
     for _ in 0..DRAWS_MAX {
-        // A new one remembers no order that was not given.
+        // Use a new operator each time, so that skipped requests leave no state behind.
         let Some(mut order) =
             Operator::new(Rng::from_seed(rng.next_u64(), "change")).draw(&overview)
         else {
@@ -119,7 +119,7 @@ pub fn draw_change(rng: &mut Rng, state: &State) -> Option<(Order, Change)> {
         };
         let (action, force) = match &mut order {
             Order::Deploy { build, force } if !build.is_broken => {
-                // The operator of the history has used the low numbers.
+                // Avoid the low build numbers, which the history has already used.
                 build.number += 1_000_000;
                 (
                     Action::Run(tepui_formats::write_app(&definition(build))),

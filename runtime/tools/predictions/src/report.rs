@@ -28,12 +28,11 @@ fn method(setting: Setting) -> String {
         ),
         Setting::Real => format!(
             "Each seed draws a cluster, its history and a change. A real master, agents and a \
-             scheduler run that history on loopback addresses. The commands predict from the live \
-             cluster, and then the change is carried out. The programs of the tasks record by \
-             themselves whether they serve. A change must be done within {} s.\n\n\
-             - `rehearse` makes {} runs.\n\
-             - `--dry-run` counts where it gives a verdict about room.\n\
-             - `plan what-if` is asked about the changes that lose a host.\n",
+             scheduler run that history on loopback addresses. The commands predict from the \
+             live cluster, and then the change is carried out. The programs of the tasks record \
+             their own readiness. A change must be done within {} s.\n\n- `rehearse` makes {} \
+             runs.\n- `--dry-run` counts where it gives a verdict about capacity.\n- `plan \
+             what-if` is run for the changes that lose a host.\n",
             real::WITHIN.as_secs(),
             real::RUNS
         ),
@@ -41,7 +40,7 @@ fn method(setting: Setting) -> String {
 }
 
 impl Results {
-    /// The report. `command` is the one that has made it.
+    /// The report as Markdown. `command` is the command that generated it.
     #[must_use]
     pub fn report(&self, setting: Setting, command: &str) -> String {
         let place = match setting {

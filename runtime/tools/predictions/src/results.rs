@@ -1,4 +1,4 @@
-//! Counts how predictions have turned out.
+//! Counts correct and incorrect predictions.
 
 use crate::state::Truth;
 use crate::tools::{Answer, Prediction};
@@ -26,25 +26,27 @@ impl Tool {
         }
     }
 
-    /// Whether what the tool promises has happened; `None` if it promises nothing about that.
+    /// Whether the outcome that the tool predicts occurred; `None` if the tool makes no prediction
+    /// about this outcome.
     pub(crate) fn is_kept(self, truth: &Truth) -> Option<bool> {
         match (self, truth) {
             (_, Truth::Well) => Some(true),
             (Tool::Rehearse, _) | (_, Truth::NotDone(_)) => Some(false),
-            // The others promise that instances get a place, not that enough serve meanwhile.
+            // The other tools predict that instances are placed, not that enough stay ready
+            // meanwhile.
             (_, Truth::Outage(_) | Truth::Paused) => Some(true),
-            // A dry run fails for such a change before it looks for room.
+            // A dry run rejects such a change before it checks capacity.
             (_, Truth::Invalid | Truth::Locked) => None,
         }
     }
 }
 
-/// How the predictions of one tool have turned out.
+/// The accuracy of one tool's predictions.
 #[derive(Clone, Debug, Default)]
 pub struct Score {
-    /// How many changes it was asked about.
+    /// How many changes the tool predicted.
     pub cases: u64,
-    /// How many of them went wrong, by what the tool promises.
+    /// How many of these changes failed in a way that the tool should predict.
     pub wrong: u64,
     /// A line for each change that went wrong after the tool had said that it fits.
     pub false_fits: Vec<String>,
@@ -57,7 +59,7 @@ pub struct Score {
 /// The results of some seeds.
 #[derive(Clone, Debug, Default)]
 pub struct Results {
-    /// By tool.
+    /// The score of each tool.
     pub scores: BTreeMap<Tool, Score>,
     /// How many changes went wrong in clusters with each feature, and for each kind of app.
     pub wrong_with: BTreeMap<String, u64>,
@@ -66,9 +68,9 @@ pub struct Results {
 /// A change that was carried out.
 pub(crate) struct Case {
     pub seed: u64,
-    /// The change, for people.
+    /// A description of the change.
     pub change: String,
-    /// What the cluster and the change have.
+    /// The features of the cluster and of the change.
     pub features: Vec<String>,
     pub truth: Truth,
     pub answers: Vec<(Tool, Answer)>,

@@ -1,7 +1,7 @@
 //! Runs a history in the simulator, with or without the change at its end.
 //!
-//! A seed gives the same run each time. So one run ends with the export, and a second one goes on
-//! with the change. Nothing of the export reaches that run.
+//! Runs are deterministic for a seed. So one run ends with the export, and a second run continues
+//! with the change. The export has no influence on the second run.
 
 use crate::change::Change;
 use crate::cluster::Cluster;
@@ -25,7 +25,7 @@ pub const WITHIN_S: u64 = 150;
 
 /// Completes a scenario, so that it ends at `end_s` without healing.
 pub fn ending_at(mut scenario: Value, mut steps: Vec<Value>, end_s: u64) -> Value {
-    // A run goes on until its last step. This one changes nothing.
+    // A run lasts until its last step, so add a final step that changes nothing.
     steps.push(json!({ "at": format!("{end_s}s"), "operator": { "weights": { "end": 1 } } }));
     scenario["faults"] = steps.into();
     scenario["liveness"] =
@@ -67,11 +67,11 @@ pub fn scenario(cluster: &Cluster, change: Option<&Change>) -> Value {
     )
 }
 
-/// Runs a scenario. The state has no counts of serving instances yet.
+/// Runs a scenario. The returned state does not include counts of ready instances yet.
 ///
 /// # Errors
-/// If the run breaks an invariant.
-pub fn run(
+/// If the run violates an invariant.
+pub(crate) fn run(
     scenario: &Value,
     schedulers: &Schedulers,
     seed: u64,
@@ -109,7 +109,11 @@ pub fn run(
 ///
 /// # Errors
 /// If the run breaks an invariant.
-pub fn state(cluster: &Cluster, change: Option<&Change>, seed: u64) -> Result<State, String> {
+pub(crate) fn state(
+    cluster: &Cluster,
+    change: Option<&Change>,
+    seed: u64,
+) -> Result<State, String> {
     let scenario = scenario(cluster, change);
     let schedulers = tepui_definitions::schedulers();
     let (mut state, outcome) = run(&scenario, &schedulers, seed, <dyn Any>::downcast_ref)?;

@@ -1,4 +1,5 @@
-//! Judges a change by the cluster before and after it, with the rules of the guide.
+//! Determines the outcome of a change from the cluster before and after it, by the rules in
+//! `sim/docs/rehearse.md`.
 
 use crate::change::{Action, Change};
 use std::collections::BTreeMap;
@@ -9,7 +10,7 @@ use tepui_core::time::Now;
 use tepui_export::Export;
 use tepui_services::{AppView, Error, Outcome, PathId, Reply, Request, Services};
 
-/// What a change has done.
+/// The actual outcome of a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Truth {
     Well,
@@ -17,11 +18,11 @@ pub enum Truth {
     Invalid,
     /// It was refused because of an open deployment, or of the maintenance of a drained host.
     Locked,
-    /// It is not done, or its deployment has failed. With the scheduler's reason.
+    /// The change did not finish, or its deployment failed. Contains the scheduler's reason.
     NotDone(String),
-    /// All instances serve, but the deployment is paused.
+    /// All instances are ready, but the deployment is paused.
     Paused,
-    /// It is done, but meanwhile too few instances of this app have served.
+    /// The change finished, but too few instances of this app were ready in the meantime.
     Outage(String),
 }
 
@@ -30,13 +31,13 @@ pub struct State {
     pub export: Export,
     pub services: Services,
     pub now: Now,
-    /// How many instances of each app serve.
+    /// How many instances of each app are ready.
     pub serving: BTreeMap<PathId, u64>,
-    /// The fewest that have served since the change; `None` if that was not measured.
+    /// The fewest ready instances of each app since the change; `None` if that was not measured.
     pub fewest: Option<BTreeMap<PathId, u64>>,
 }
 
-/// The apps and their tasks, for a person who examines a case.
+/// Lists the apps and their tasks, for debugging a case.
 impl fmt::Display for State {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for view in self.services.apps(&PathId::root()) {
@@ -49,7 +50,7 @@ impl fmt::Display for State {
             let why = self.services.why(self.now, id).unwrap_or_default();
             writeln!(
                 f,
-                "{id} {version} {:?}: {serving} of {wanted} serve. {why}",
+                "{id} {version} {:?}: {serving} of {wanted} ready. {why}",
                 app.cmd
             )?;
             writeln!(f, "  deployment {:?}, {phase:?}", view.deployment)?;
@@ -129,7 +130,7 @@ impl State {
         if !view.definition.app.every_agent || view.instances == 0 {
             return view.instances.into();
         }
-        // No drawn app on every agent has constraints.
+        // Generated apps that run on every agent never have constraints.
         let export = &self.export;
         let has_task = |id: &AgentId| view.tasks.values().any(|task| task.agent.id == *id);
         let agents = export.agents.iter().filter(|(id, agent)| {
@@ -174,7 +175,7 @@ impl State {
                 return Truth::NotDone(format!("{id}: {} of {wanted}. {why}", self.serving(id)));
             }
             let in_place = u64::from(app.every_agent || app.is_resident());
-            // The strategy of an app on every agent counts the agents that it has.
+            // For an app on every agent, the strategy applies to its current number of instances.
             let size = if app.every_agent { served } else { wanted };
             let promised = match is_changed {
                 true => (app.upgrade.min_healthy(size as usize) as u64)

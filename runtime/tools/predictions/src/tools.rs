@@ -1,4 +1,4 @@
-//! Asks the tools about a simulated cluster.
+//! Runs the predicting tools on a simulated cluster.
 
 use crate::change::{Action, Change};
 use crate::simulated::WITHIN_S;
@@ -12,7 +12,7 @@ use tepui_capacity::{Capacity, Outage, Verdict};
 use tepui_export::Export;
 use tepui_page::act::{AppQuestion, RoomQuestion};
 
-/// What a tool says about a change.
+/// A tool's prediction for a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Prediction {
     Fits,
@@ -22,11 +22,11 @@ pub enum Prediction {
     NoVerdict,
 }
 
-/// A prediction, and the words of the tool.
+/// A prediction, and the tool's output.
 pub type Answer = (Prediction, String);
 
 impl Prediction {
-    /// By the exit code of `tepui rehearse`.
+    /// The prediction that an exit code of `tepui rehearse` stands for.
     pub fn of_rehearsal(code: u8) -> Prediction {
         match code {
             0 => Prediction::Fits,
@@ -35,7 +35,7 @@ impl Prediction {
         }
     }
 
-    /// By the field `fits` of a preview.
+    /// The prediction that the field `fits` of a preview stands for.
     pub fn of_preview(fits: Option<bool>) -> Prediction {
         match fits {
             Some(true) => Prediction::Fits,
@@ -44,7 +44,7 @@ impl Prediction {
         }
     }
 
-    /// By the exit code of `tepui plan what-if`.
+    /// The prediction that an exit code of `tepui plan what-if` stands for.
     pub fn of_plan(code: ExitCode) -> Prediction {
         if code == ExitCode::SUCCESS {
             Prediction::Fits
@@ -77,7 +77,7 @@ pub fn rehearse(directory: &Path, change: &Change, flags: &[String]) -> Answer {
     let mut say = |line: &str| {
         if answer.is_empty() && !line.starts_with("So far:") {
             answer = line.into();
-            // As by Ctrl-C. The search for remedies follows, and takes longer than the verdict.
+            // Interrupt as Ctrl-C would. Only the slow search for remedies follows the verdict.
             interrupt
                 .get()
                 .inspect(|flag| flag.store(true, Ordering::Relaxed));
@@ -90,8 +90,8 @@ pub fn rehearse(directory: &Path, change: &Change, flags: &[String]) -> Answer {
     }
 }
 
-/// Asks what the master asks for `--dry-run` and for the previews of the web UI. `None` if the
-/// preview says nothing about room, or the change has none.
+/// Calls the function behind `--dry-run` and the previews of the web UI. `None` if the change has
+/// no preview, or the preview makes no statement about capacity.
 pub fn preview(export: &Export, change: &Change) -> Option<Answer> {
     let agents = export
         .agents
@@ -115,7 +115,7 @@ pub fn preview(export: &Export, change: &Change) -> Option<Answer> {
         Action::Scale(id, count) => of_app(id, AppQuestion::Scale(*count)),
         Action::Restart(id) => of_app(id, AppQuestion::Restart),
         Action::Drain { starts_first, .. } if *starts_first => {
-            let capacity = Capacity::of(export).expect("the master has made it");
+            let capacity = Capacity::of(export).expect("the master created the export");
             let verdict = capacity.outage(&agents, Outage::StartFirst);
             let prediction = match verdict {
                 Verdict::Fits => Prediction::Fits,

@@ -1,5 +1,5 @@
-//! The user of a real `tepui service`: sends the definitions and the steps of the workload `apps`,
-//! and follows their deployments.
+//! Acts as the user of a real `tepui service`: sends the definitions and the steps of the workload
+//! `apps`, and follows their deployments.
 
 use crate::definitions::{self, Definition};
 use crate::goals::judged;
@@ -18,7 +18,7 @@ use tepui_sim::units::show_duration;
 const APPS: &str = "/v2/apps?embed=apps.deployments&embed=apps.counts";
 const VERSIONS: &str = "/versions?embed=tepui";
 
-/// The pause between two readings of all apps.
+/// The interval at which all apps are polled.
 const READ_EVERY: Duration = Duration::from_millis(50);
 
 /// How long the first definitions wait for all agents, as in the simulator.
@@ -26,7 +26,7 @@ const BOOT_TAKES: Duration = Duration::from_secs(10);
 
 /// A step whose deployment has not ended.
 struct Open {
-    /// Such as `deploy /shop`.
+    /// The name of the step, such as `deploy /shop`.
     name: String,
     since: Duration,
     apps: Vec<String>,
@@ -40,7 +40,7 @@ pub(crate) struct AppUser<'a> {
     /// Each version that was sent, with its command.
     known: Vec<(App, String)>,
     has_begun: bool,
-    /// The apps as they were read, unless a change was sent since.
+    /// The last polled list of apps; `None` if a change was sent since.
     read: Option<Vec<Value>>,
     read_at: Duration,
     pub findings: Vec<Judged>,
@@ -60,7 +60,8 @@ impl<'a> AppUser<'a> {
         }
     }
 
-    /// A stand-in gets a new command exactly if the user's definition would replace its tasks.
+    /// Adds the command to a stand-in's definition. The command changes if and only if the user's
+    /// definition would replace the app's tasks.
     fn with_command(&mut self, definition: Definition) -> Value {
         let app = definition.app;
         let mut json = definition.json;
@@ -105,7 +106,7 @@ impl Trial<'_> {
         })
     }
 
-    /// Sends one request at a time, so that each reading shows all earlier changes.
+    /// Sends one request at a time, so that each poll reflects all earlier changes.
     pub fn follow_apps(&mut self) -> io::Result<()> {
         let plan = &self.simulated.plan;
         let now = self.watch.now();
@@ -131,7 +132,9 @@ impl Trial<'_> {
                 self.send("PUT", &format!("{app}?force=true"), body)?;
             } else if request.method == "GET" || response.status >= 300 {
                 let why = match response.status {
-                    200 => String::from("refused: no other definition of the app has served"),
+                    200 => {
+                        String::from("refused: no other definition of the app has ever been ready")
+                    }
                     _ => format!("refused: {}", response.text()),
                 };
                 // Only the first definitions belong to no step. The simulator has accepted them.
@@ -230,16 +233,17 @@ impl Trial<'_> {
         Ok(ids)
     }
 
-    /// Describes the first app that is not as it is defined.
+    /// Describes the first app that has not converged to its definition.
     pub fn unsettled_app(&self) -> Option<String> {
         definitions::workload(&self.simulated.plan)?;
-        let Some(apps) = self.apps.read.as_ref().filter(|_| self.apps.due.is_empty()) else {
-            return Some(String::from("a change has not been accepted yet"));
+        let apps = match &self.apps.read {
+            Some(apps) if self.apps.due.is_empty() => apps,
+            _ => return Some(String::from("a change has not been accepted yet")),
         };
         apps.iter().find_map(|app| {
             let id = app["id"].as_str()?;
             let wanted = app["instances"].as_u64()?;
-            // A task that the scheduler has given up may still serve, but will be killed.
+            // A task that the scheduler has abandoned may still be ready, but will be killed.
             let count = self
                 .watch
                 .serving(id)
@@ -250,7 +254,7 @@ impl Trial<'_> {
                 false => ", and its deployment is not done",
             };
             Some(format!(
-                "{id}: {count} of {wanted} instances serve{deployment}"
+                "{id}: {count} of {wanted} instances are ready{deployment}"
             ))
         })
     }

@@ -11,7 +11,7 @@ use tepui_sim::scenario::{Apps, Deploy, Workload};
 use tepui_workload::{LinuxInfo, Network, Port, ResourceLimits, Secrets};
 
 pub(crate) struct Definition {
-    /// As the user has defined it.
+    /// The app as the user defined it.
     pub app: App,
     /// The stand-in's definition, without its command.
     pub json: Value,
@@ -60,8 +60,8 @@ pub(crate) fn read(plan: &Plan, step: Option<&Deploy>) -> Result<Vec<Definition>
     Ok(all)
 }
 
-/// Keeps only what decides where and when tasks run, so that no command, image, file, volume, user
-/// or variable of the user's is ever used.
+/// Keeps only the fields that decide where and when tasks run, so that the user's commands, images,
+/// files, volumes, user names and variables are never used.
 fn stand_in(app: &App) -> Result<Value, &'static str> {
     let is_mapped = app.network != Network::Host;
     if app.is_resident() {
@@ -91,7 +91,7 @@ fn without_program(app: &App) -> App {
         name: port.name.clone(),
         ..Port::default()
     };
-    // Without `..`, so that a new field does not compile until it is kept or dropped.
+    // No `..`, so that a new field fails to compile until it is explicitly kept or dropped.
     App {
         id: app.id.clone(),
         instances: app.instances,

@@ -24,7 +24,7 @@ pub(crate) const JUDGED: [&str; 7] = [
     "operators.done",
 ];
 
-/// The counts that a real run has.
+/// The counters that a real run collects.
 pub(crate) const COUNTED: [&str; 21] = [
     "elections",
     "leader_changes",
@@ -52,7 +52,7 @@ pub(crate) const COUNTED: [&str; 21] = [
 /// The result of a real run.
 pub(crate) struct RealOutcome {
     pub verdict: Verdict,
-    /// The expectations, with the names that the simulator gives them.
+    /// The checked expectations, under the same names as in the simulator.
     pub judged: Vec<Judged>,
     pub counts: BTreeMap<&'static str, u64>,
     pub timings: Timings,
@@ -61,19 +61,19 @@ pub(crate) struct RealOutcome {
 pub(crate) struct Goal {
     pub name: &'static str,
     within: Duration,
-    /// Since when it holds, counted from the healing.
+    /// The time since which the goal holds, measured from when all faults were healed.
     pub reached: Option<Duration>,
     /// What was missing at the last check that failed.
     pub missing: String,
 }
 
 impl Goal {
-    /// The goals that the scenario names, or else all that the simulated run had.
+    /// The goals that the scenario lists, or else all goals of the simulated run.
     pub fn all(simulated: &Simulated) -> Vec<Goal> {
         let scenario = &simulated.plan.scenario;
         let mut named = scenario.expect.eventually.iter().flatten().peekable();
         let judged = &simulated.outcome.judged;
-        // A simulated run that broke a promise has ended before it had goals.
+        // A simulated run that violated an invariant stopped before it checked any goals.
         let has_none = !judged
             .iter()
             .any(|it| it.expectation.starts_with("eventually"));
@@ -111,7 +111,12 @@ impl Trial<'_> {
         for index in 0..self.goals.len() {
             let missing = self.missing(self.goals[index].name);
             let goal = &mut self.goals[index];
-            goal.reached = goal.reached.or(Some(since)).filter(|_| missing.is_none());
+            if missing.is_some() {
+                // A goal must hold until the end, so its time starts over.
+                goal.reached = None;
+            } else if goal.reached.is_none() {
+                goal.reached = Some(since);
+            }
             goal.missing = missing.unwrap_or_default();
         }
         self.goals.iter().all(|goal| goal.reached.is_some())
@@ -200,7 +205,8 @@ impl Trial<'_> {
             }
             "operators.done" => {
                 let open = self.requests.open;
-                // Without a healing the run ends early, perhaps before a drain has killed anything.
+                // If faults are not healed, the run ends early, possibly before a drain has killed
+                // anything.
                 let is_early = !self.simulated.plan.scenario.liveness.heal;
                 let draining = self
                     .watch
@@ -219,7 +225,7 @@ impl Trial<'_> {
         counts.append(&mut self.watch.counts);
         let broken = self.watch.broken.as_ref();
         let found = broken
-            .map(|it| format!("{} broke: {}", it.invariant, it.found))
+            .map(|it| format!("{} was violated: {}", it.invariant, it.found))
             .unwrap_or_else(|| String::from("held"));
         let name = String::from("always: every invariant");
         let mut all = vec![judged(name, broken.is_none(), found)];
@@ -236,11 +242,11 @@ impl Trial<'_> {
         let is_changed = actions.any(|action| matches!(action, Action::Apps(_)));
         for (app, Demand { least, met }) in &self.watch.demands {
             let (held, found) = match *met {
-                None => (false, "so many never served".into()),
+                None => (false, "that many were never ready".into()),
                 Some((fewest, _)) if fewest < *least => (false, format!("at worst {fewest}")),
-                // As in the simulator: nothing has tested the demand.
+                // As in the simulator, an assertion fails if no fault has tested it.
                 Some((_, faults @ 1..)) if faults == counts["faults"] && !is_changed => {
-                    let found = "enough first served after the last fault began";
+                    let found = "enough were first ready after the last fault began";
                     (false, format!("{found}: begin the faults later"))
                 }
                 Some((fewest, _)) => (true, format!("never fewer than {fewest}")),
@@ -252,7 +258,7 @@ impl Trial<'_> {
             Some(_) => Verdict::Safety,
             None => Verdict::Passed,
         };
-        // A run that has ended early has neither all its steps nor goals.
+        // A run that stopped early has not executed all its steps or checked its goals.
         if broken.is_none() {
             all.extend(self.steps.iter().filter_map(StepState::omitted));
             for goal in &self.goals {

@@ -38,7 +38,7 @@ pub(crate) struct Host {
     pub role: Role,
     pub node: Node,
     pub log: Tail,
-    /// Whether its process has ended for good, and is not started again.
+    /// Whether the node has exited permanently, and is not restarted.
     pub has_left: bool,
     /// Whether it runs an instance of `tepui service`.
     pub is_instance: bool,
@@ -120,7 +120,8 @@ impl Hosts {
             });
         }
         if definitions::workload(&simulated.plan).is_some() {
-            // The scheduler makes its health checks by the agents' host names.
+            // The scheduler's health checks connect to the agents' host names, so these must
+            // resolve.
             let file = directory.join("hosts");
             fs::write(&file, known)?;
             mount(Some(&file), "/etc/hosts", none, MsFlags::MS_BIND, none)?;
@@ -179,7 +180,7 @@ impl Hosts {
         Ok(Node::daemon(command, &address, &disk.join("work")))
     }
 
-    /// Starts a node. Returns `false` if it runs already, or has left.
+    /// Starts a node. Returns `false` if it is already running, or has exited permanently.
     pub fn start(&mut self, index: usize) -> io::Result<bool> {
         if self.all[index].node.pid().is_some() || self.all[index].has_left {
             return Ok(false);
@@ -214,8 +215,8 @@ impl Hosts {
         others.map(|other| (index, other)).collect()
     }
 
-    /// Ends all processes of a host, without any packet to others. Unlike a real power cut, this
-    /// loses no write that the kernel has accepted.
+    /// Kills all processes of a host, without sending any packet to other hosts. Unlike a real
+    /// power cut, this loses no write that the kernel has accepted.
     pub fn cut_power(&mut self, index: usize) -> io::Result<()> {
         if !std::mem::replace(&mut self.all[index].has_power, false) {
             return Ok(());
@@ -281,7 +282,7 @@ fn remove(directory: &Path) -> io::Result<()> {
     }
 }
 
-/// Moves the logs of a run to a directory that stays. `None` if it has none.
+/// Moves the logs of a run to a permanent directory. `None` if there are no logs.
 pub(crate) fn keep_logs(directory: &Path) -> io::Result<Option<PathBuf>> {
     let logs = directory.join("logs");
     if !logs.exists() {

@@ -105,7 +105,7 @@ fn contained(flags: &RealFlags, schedulers: &Schedulers) -> Result<ExitCode, Fai
     if let Ok((Contained::Over(code), _)) = contained {
         return Ok(code);
     }
-    // What the scenario asks for is refused first, because another host would not help.
+    // Reject unsupported scenarios before checking the host, because another host would not help.
     let simulated = Simulated::run(&flags.file, flags.seed, schedulers)?;
     let (_, directory) = contained.map_err(|error| Failure {
         message: format!(
@@ -126,7 +126,7 @@ fn contained(flags: &RealFlags, schedulers: &Schedulers) -> Result<ExitCode, Fai
         }
     }
     let real = real.map_err(|error| Failure {
-        message: format!("the real run cannot go on: {error}"),
+        message: format!("the real run cannot continue: {error}"),
         code: EXIT_HOST,
     })?;
     match flags.json {
@@ -140,7 +140,7 @@ fn contained(flags: &RealFlags, schedulers: &Schedulers) -> Result<ExitCode, Fai
 struct Simulated {
     plan: Plan,
     outcome: Outcome,
-    /// Its nodes have the configurations of this seed, with its variants.
+    /// The simulated nodes, configured for this seed and its variants.
     world: World,
 }
 

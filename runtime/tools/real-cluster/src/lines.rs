@@ -1,4 +1,4 @@
-//! Reads the lines that nodes log. The simulator's timeline has the same ones.
+//! Parses the log lines of nodes. The simulator's timeline contains the same lines.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Seek};
@@ -8,7 +8,8 @@ use tepui_core::model::TaskState;
 
 const DAY_MICROS: u64 = 24 * 3_600 * 1_000_000;
 
-/// How a line begins, what it contains, and the name of the occurrence. The first match counts.
+/// For each event: the prefix of its log line, a phrase in that line, and the event's name. The
+/// first match wins.
 const PHRASES: [(&str, &str, &str); 24] = [
     ("elected ", " ballot ", "leader-elected"),
     ("leads under ballot ", "", "leader-serves"),
@@ -69,7 +70,7 @@ pub(crate) fn occurrence(text: &str) -> Option<&'static str> {
 pub(crate) fn offers(text: &str) -> Option<u64> {
     let (count, rest) = text.split_once(" offer")?;
     let is_made = rest.trim_start_matches('s').starts_with(" to ");
-    count.parse().ok().filter(|_| is_made)
+    if is_made { count.parse().ok() } else { None }
 }
 
 /// Reads a master's `task T of F on A: FROM -> TO`. Returns `T of F`, whether the master had the
@@ -108,7 +109,7 @@ pub(crate) fn split(line: &str, start: u64) -> Option<(Duration, &str)> {
     Some((since, rest.trim_start().split_once(' ')?.1))
 }
 
-/// A line for [`split`], with the present time.
+/// A line for [`split`], with the current time.
 pub(crate) fn stamped(text: &str) -> String {
     let now = time_of_day();
     let seconds = now / 1_000_000;

@@ -1,5 +1,5 @@
-//! The stand-in for the program of an app. It answers on its ports while it is healthy, and records
-//! when it begins and ceases to serve.
+//! The stand-in for the program of an app. It responds on its ports while it is healthy, and
+//! records each change of its readiness.
 
 use crate::stand_in::{DIRECTORY, STARTS};
 use serde_json::json;
@@ -21,25 +21,28 @@ use tokio::time::{sleep, timeout};
 /// The command of a health check.
 pub(crate) const CHECK: &str = "test -e \"$MESOS_SANDBOX/healthy\"";
 
-/// Begins a line in the file of starts with a process id, and its app while it serves.
+/// The prefix of a readiness line in the file of starts. The process ID follows, and the app while
+/// the process is ready.
 pub(crate) const SERVES: &str = "serves ";
 
-/// The ranges in ms of when it becomes healthy, hangs and exits, and of how long it takes to stop.
-/// Then its exit status, and how many of a billion exits have status 1 instead.
+/// The behaviour of a stand-in: the ranges in ms after which it becomes healthy, hangs and exits,
+/// and how long it takes to stop; then its exit status, and how many exits per billion have status
+/// 1 instead.
 type Described = ([Option<(u64, u64)>; 4], u8, u64);
 
 /// The argument of [`run`], which has only numbers. `script` is the app's command, if it is one.
 pub(crate) fn describe(how: &Behaviour, script: Option<Script>) -> String {
     let exactly = |time| SpanRange(time, time);
-    // Without `..`, the compiler names each new key.
+    // No `..`, so that a new key fails to compile until it is handled here.
     #[rustfmt::skip]
     let Behaviour {
         healthy_after, never_healthy, hangs_after, runs_for, fails, stops_after,
     } = *how;
-    let script = script.filter(|_| runs_for.is_none());
+    // An explicit `runs_for` overrides the script.
+    let script = if runs_for.is_some() { None } else { script };
     let healthy = healthy_after.unwrap_or(exactly(Duration::from_secs(1)));
     let ranges = [
-        Some(healthy).filter(|_| !never_healthy),
+        if never_healthy { None } else { Some(healthy) },
         hangs_after,
         runs_for.or(script.and_then(|script| script.runs_for).map(exactly)),
         Some(stops_after),
@@ -59,7 +62,7 @@ pub(crate) async fn run(described: &str) -> Result<u8, Box<dyn Error>> {
     });
     let mut terminate = signal(SignalKind::terminate())?;
     let life = async {
-        // The timeout is the normal end of serving.
+        // The timeout is expected: it makes the program hang.
         timeout(hangs, serve(healthy)).await.unwrap_or(Ok(()))?;
         record("")?;
         std::future::pending::<Result<u8, Box<dyn Error>>>().await
@@ -74,11 +77,11 @@ pub(crate) async fn run(described: &str) -> Result<u8, Box<dyn Error>> {
     Ok(code)
 }
 
-/// Records that this process serves `app`, or nothing if that is empty.
+/// Records that this process is ready as an instance of `app`, or not ready if `app` is empty.
 fn record(app: &str) -> Result<(), Box<dyn Error>> {
     let healthy = Path::new(&var("MESOS_SANDBOX")?).join("healthy");
     match app {
-        // The file is missing if this process has not served.
+        // The file does not exist if this process has never been ready.
         "" => drop(fs::remove_file(healthy)),
         _ => fs::write(healthy, "")?,
     }
@@ -88,7 +91,7 @@ fn record(app: &str) -> Result<(), Box<dyn Error>> {
     Ok(file.write_all(line.as_bytes())?)
 }
 
-/// Answers every request with 200, from the time `after` until it is dropped.
+/// Returns 200 for every request, from the time `after` until the future is dropped.
 async fn serve(after: Duration) -> Result<(), Box<dyn Error>> {
     sleep(after).await;
     let mut ports = JoinSet::new();

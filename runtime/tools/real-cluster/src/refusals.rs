@@ -1,6 +1,6 @@
-//! Finds what a scenario asks for that real processes cannot do, or that cannot be judged from
-//! outside of them. Only what is listed here as supported passes, so a new action is refused.
-//! The patterns have no `..`, so the compiler names each new key.
+//! Finds the parts of a scenario that real processes cannot execute, or that cannot be checked from
+//! outside. This is an allowlist, so a new action is rejected. The patterns have no `..`, so a new
+//! key fails to compile until it is handled.
 
 use crate::steps::numbered;
 use crate::{definitions, goals, lines, settings};
@@ -21,9 +21,10 @@ const SCHEDULERS_MAX: u64 = 10;
 /// The most processes of tasks at the same time.
 pub(crate) const RUNNING_MAX: u64 = 500;
 const STARTS_MAX: u64 = 2_000;
-/// The longest time until the healing, and also after it.
+/// The longest time before all faults are healed, and also after that.
 const PHASE_MAX: Duration = Duration::from_secs(30 * 60);
-/// Starting or cutting off a process takes some milliseconds.
+/// The shortest interval of a repeated step. Starting or isolating a process takes several
+/// milliseconds.
 const EVERY_MIN: Duration = Duration::from_millis(100);
 
 /// Fails with exit status 2 unless `reasons` is empty.
@@ -47,7 +48,7 @@ fn named<'a>(of: &'a str, keys: &'a [(&str, bool)]) -> impl Iterator<Item = Stri
     set.map(move |(key, _)| format!("{of}{key}"))
 }
 
-/// What shows in the file itself.
+/// The unsupported features that are visible in the scenario file.
 pub(crate) fn of_plan(plan: &Plan) -> BTreeSet<String> {
     let scenario = &plan.scenario;
     #[rustfmt::skip]
@@ -155,7 +156,7 @@ fn of_cluster(cluster: &Cluster) -> BTreeSet<String> {
         },
         disk: Disks { latency: disk_latency, stall, stall_for: _ },
         clock: Clocks { skew, drift_ppm },
-        // These are in the configurations of the simulated nodes.
+        // These keys take effect through the configurations of the simulated nodes.
         resources: _, attributes: _, agent_order: _, master: _, agent: _, scheduler: _,
     } = cluster;
     let keys = [
@@ -260,7 +261,8 @@ fn key_of(variant: &dyn std::fmt::Debug) -> String {
     key
 }
 
-/// What shows only in the simulated run: the settings of its seed, and its size.
+/// The unsupported features that only the simulated run reveals: the settings of its seed, and its
+/// size.
 pub(crate) fn of_run(outcome: &Outcome, world: &World) -> BTreeSet<String> {
     let flags = world.nodes.iter().map(|node| settings::flags(&node.spec));
     let found = flags.flat_map(|flags| flags.without_flag);

@@ -63,7 +63,9 @@ pub(crate) fn text(simulated: &Simulated, real: &RealOutcome) {
         table.row([name.into(), simulated, real, definition.into()]);
     }
     say_part!("{}\n", table.plain());
-    if let Some(last) = timeline.lines().last().filter(|_| timeline.dropped() > 0) {
+    if let Some(last) = timeline.lines().last()
+        && timeline.dropped() > 0
+    {
         let seconds = last.at.as_secs_f64();
         say!("The simulated timings cover only the first {seconds:.0} s: the timeline is full.");
     }
@@ -94,7 +96,7 @@ pub(crate) fn text(simulated: &Simulated, real: &RealOutcome) {
     }
 }
 
-/// The cell of an expectation. What was found when it failed may be long, and has its own line.
+/// The table cell of an expectation. The details of a failure can be long, and get their own line.
 fn mark(judged: &[Judged], expectation: &str) -> String {
     match judged.iter().find(|it| it.expectation == expectation) {
         Some(judged) if judged.held => format!("ok: {}", judged.found),

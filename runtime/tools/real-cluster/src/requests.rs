@@ -1,5 +1,5 @@
-//! Sends the requests of operators in their order, each until it has a final answer. This has a
-//! thread of its own, so that a silent leader delays no fault.
+//! Sends operator requests in order, and retries each until it gets a final response. This runs on
+//! its own thread, so that an unresponsive leader does not delay faults.
 
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use tepui_sim::scenario::OperatorStep;
 /// The most requests that wait for an answer.
 const OPEN_MAX: usize = 1_024;
 
-/// How long a node may be silent before the next one is asked.
+/// How long to wait for a node's response before trying the next node.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -28,7 +28,7 @@ pub(crate) struct Request {
 }
 
 pub(crate) struct Requests {
-    /// Reaches all nodes, whatever the partitions between them.
+    /// A client that reaches all nodes, regardless of partitions between them.
     pub client: Client,
     queue: SyncSender<Request>,
     answers: Receiver<(Request, Response)>,

@@ -53,7 +53,7 @@ struct Description {
 enum Described {
     Service(service::Config),
     Execute(execute::Config),
-    /// With the seed of its jobs.
+    /// A batch scheduler, and the seed of its jobs.
     Batch(batch::Config, u64),
 }
 
@@ -106,7 +106,7 @@ struct SchedulerPorts {
     status: String,
 }
 
-/// Writes a line at once, so that a kill does not lose it.
+/// Writes a line unbuffered, so that it is not lost if the process is killed.
 fn log(text: &str) {
     // If the log cannot be written, there is no other place to report the error.
     let _ = io::stderr().write_all(lines::stamped(text).as_bytes());

@@ -5,7 +5,7 @@ use tepui_core::{agent, master};
 use tepui_sim::machine::Spec;
 use tepui_sim::scenario::{Apps, apply};
 
-/// Settings by their paths in a scenario, each with its flag if that has another name.
+/// The path of each setting in a scenario, and its flag if that has a different name.
 const FLAGS: [(&str, &str); 18] = [
     ("master.log.heartbeat_interval", "log_heartbeat_interval"),
     ("master.log.lease_timeout", "log_lease_timeout"),
@@ -45,7 +45,7 @@ pub(crate) fn flags(spec: &Spec) -> NodeFlags {
             let masters = config.log.bootstrap.masters().to_vec();
             let mut base = master::Config::new(config.log.me, masters)
                 .expect("the simulator has used the same list");
-            // A real master derives this one from its flag.
+            // A real master derives the maximum election timeout from the flag for the minimum.
             base.log.election_timeout_max = 2 * config.log.election_timeout_min;
             found.compare("master", &json!(config), &json!(base));
         }
@@ -57,7 +57,7 @@ pub(crate) fn flags(spec: &Spec) -> NodeFlags {
             found.compare("agent", &json!(spec.config), &json!(base));
             let mut resources = spec.info.resources.to_string();
             for none in ["cpus:0", "mem:0", "disk:0", "gpus:0", "ports:[]"] {
-                // A real agent would offer the host's own amount of what is not listed.
+                // For a resource that is not listed, a real agent would offer what the host has.
                 let mut listed = spec.info.resources.iter();
                 if !listed.any(|item| none.split(':').next() == Some(item.name())) {
                     resources.push_str(&format!(";{none}"));

@@ -18,8 +18,8 @@ const WIPE_LASTS: Duration = Duration::from_millis(500);
 /// Something to do at a planned time.
 pub(crate) enum Planned {
     Step(usize),
-    /// Restarts the last of these processes for this step, and later the others. Each repetition
-    /// has its own list, because it may begin before the one before it has ended.
+    /// Restarts the last of these processes for this step, and the others later. Each repetition
+    /// has its own list, because repetitions can overlap.
     Roll(usize, Vec<usize>),
     Start(Vec<usize>),
     Resume(Vec<usize>),
@@ -36,9 +36,9 @@ pub(crate) fn numbered(of: &Scenario) -> impl Iterator<Item = ((&'static str, us
 /// A step of the scenario, and its state in this run.
 pub(crate) struct StepState<'a> {
     pub step: &'a Step,
-    /// The name of its list, and its number there.
+    /// The name of the step's list, and its position in that list.
     pub place: (&'static str, usize),
-    /// How often its condition has occurred. `None` if it does not wait for one, or no longer.
+    /// How often the step's condition has occurred. `None` if the step is not waiting for one.
     pub occurred: Option<u64>,
     pub done: u32,
     /// When the fault of its last execution ends.
@@ -54,7 +54,7 @@ impl StepState<'_> {
         times.is_some_and(|times| self.done >= times) && self.left == 0 && self.ends_at <= now
     }
 
-    /// `Some` if the step should have happened more often.
+    /// A failed expectation if the step ran less often than the scenario requires.
     pub fn omitted(&self) -> Option<Judged> {
         let wanted = self.step.repeat.and_then(|it| it.times).unwrap_or(1);
         let found = match (self.left, self.done) {
@@ -70,7 +70,7 @@ impl StepState<'_> {
 }
 
 impl<'a> Trial<'a> {
-    /// Plans the steps that have waited for this.
+    /// Schedules the steps that were waiting for this event.
     pub fn on_occurrence(&mut self, name: &str, node: Option<usize>) {
         for index in 0..self.steps.len() {
             let StepState { step, occurred, .. } = self.steps[index];
@@ -136,14 +136,14 @@ impl<'a> Trial<'a> {
         let repeat = step
             .repeat
             .filter(|it| it.times.is_none_or(|all| done < all));
-        // The time that the step has taken must not add up over its repetitions.
+        // Subtract the duration of the step, so that its repetitions do not drift.
         let took = self.watch.now() - began;
         let next = repeat.map(|repeat| repeat.every.saturating_sub(took));
         self.plan(next, Planned::Step(index));
         Ok(())
     }
 
-    /// Returns `false` if the step's target selects no node at present.
+    /// Executes a step. Returns `false` if its target currently selects no node.
     fn act(&mut self, index: usize, step: &'a Step) -> io::Result<bool> {
         let (target, words) = match &step.action {
             Action::Crash(target) => (target, "kill -9:"),
@@ -151,9 +151,9 @@ impl<'a> Trial<'a> {
             Action::Wipe(target) => (target, "disk lost:"),
             Action::Start(target) => (target, "started:"),
             Action::Pause(target) => (target, "stopped (SIGSTOP):"),
-            Action::Resume(target) => (target, "goes on (SIGCONT):"),
+            Action::Resume(target) => (target, "resumed (SIGCONT):"),
             Action::Teardown(target) => (target, "torn down:"),
-            Action::Stop(target) => (target, "told to end:"),
+            Action::Stop(target) => (target, "told to stop:"),
             Action::Shutdown(target) => (target, "shut down for good:"),
             Action::Scale(scale) => (&scale.service, &*format!("scale to {}:", scale.instances)),
             Action::RollingRestart(restart) => {
@@ -227,7 +227,7 @@ impl<'a> Trial<'a> {
                 _ => self.hosts.all[*node].node.kill(),
             }
         }
-        // Their last lines must not be read as those of running processes.
+        // Read the last log lines now, or they would be attributed to running processes.
         self.watch.look(&mut self.hosts)?;
         self.watch.check_processes(|_| true);
         for node in nodes {
@@ -276,7 +276,8 @@ impl<'a> Trial<'a> {
             .collect::<Vec<_>>()
             .join("; ");
         self.watch.announce(&format!("partition: {cuts}"));
-        // Each sender takes some milliseconds. The leader is first, because the timings begin now.
+        // Each sender takes several milliseconds. Cut off the leader first, because the timings
+        // start now.
         let is_leader = |(from, _): &(usize, usize)| self.watch.leader == Some(*from);
         let (first, others): (Vec<_>, Vec<_>) = pairs.iter().copied().partition(is_leader);
         self.hosts.network.cut(&first)?;

@@ -20,7 +20,7 @@ pub(crate) const TIMINGS: [(&str, &str); 4] = [
     ),
 ];
 
-/// How the lines begin that announce a fault which can end a leader's term.
+/// The prefixes of the lines that announce a fault which can end a leader's term.
 const FAULTS: [&str; 6] = [
     "kill -9:",
     "power cut:",
@@ -38,7 +38,7 @@ pub(crate) struct Timings {
     leader: String,
     /// The time of the latest fault that involves `leader`.
     hit_at: Option<Duration>,
-    /// The time of the fault that has ended the term before that of `leader`.
+    /// The time of the fault that ended the previous leader's term.
     lost_at: Option<Duration>,
     has_offered: bool,
     /// The agents that have registered with `leader`.
@@ -60,7 +60,11 @@ impl Timings {
         if who.is_empty() {
             let is_fault = FAULTS.iter().any(|fault| text.starts_with(fault));
             if is_fault && text.split([' ', ',', ';']).any(|word| word == self.leader) {
-                self.hit_at = Some(at).filter(|_| !self.leader.is_empty());
+                self.hit_at = if self.leader.is_empty() {
+                    None
+                } else {
+                    Some(at)
+                };
             }
             return;
         }

@@ -17,7 +17,8 @@ use tepui_core::words::counted;
 use tepui_sim::scenario::{Role, Trigger};
 use tepui_sim::units::show_duration;
 
-/// The longest pause between two readings of the logs, and so the delay of a step with `when`.
+/// The longest interval between two reads of the logs, which bounds the delay of a step with
+/// `when`.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 
 /// How often the goals are checked, as in the simulator.
@@ -25,8 +26,8 @@ const GOALS_EVERY: Duration = Duration::from_millis(100);
 
 const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 
-/// How long a run without a healing waits at most until the masters notice a silent agent, and then
-/// for the updates to the schedulers. Both as in the simulator.
+/// If faults are not healed: how long a run waits for the masters to detect an unresponsive agent,
+/// and then for the updates to reach the schedulers. Both limits match the simulator's.
 const NOTICE_MAX: Duration = Duration::from_secs(15 * 60);
 const UPDATES_TAKE: Duration = Duration::from_secs(1);
 
@@ -40,10 +41,10 @@ pub(crate) struct Trial<'a> {
     pub steps: Vec<StepState<'a>>,
     /// The partitions that have not healed, by their numbers.
     pub partitions: BTreeMap<u64, Pairs>,
-    /// The last number of a partition or of something planned.
+    /// The last serial number given to a partition or a scheduled action.
     pub serial: u64,
     planned: BTreeMap<(Duration, u64), Planned>,
-    /// When the goals began to count.
+    /// When all faults were healed. Goals are checked from then on.
     pub healed_at: Option<Duration>,
     pub goals: Vec<Goal>,
     progress_at: Duration,
@@ -107,13 +108,13 @@ pub(crate) fn run(
         }
         trial.converge()?;
     }
-    // The last check may have seen more than the lines that were read.
+    // Read the logs once more, because the last check may have seen newer events.
     trial.watch.look(&mut trial.hosts)?;
     Ok(trial.judge())
 }
 
 impl Trial<'_> {
-    /// Plans something for the time `after` from now, unless that is `None`.
+    /// Schedules an action for the time `after` from now. Does nothing if `after` is `None`.
     pub fn plan(&mut self, after: Option<Duration>, planned: Planned) {
         if let Some(after) = after {
             self.serial += 1;
@@ -135,8 +136,8 @@ impl Trial<'_> {
         }
     }
 
-    /// Until the masters give up a silent agent, the cluster looks settled, although the fault has
-    /// had no effect yet.
+    /// Waits until the masters have detected unresponsive agents. Before that, the cluster only
+    /// looks settled because the fault has had no effect yet.
     fn await_notice(&mut self) -> io::Result<()> {
         let until = self.watch.now() + NOTICE_MAX;
         let mut is_open = self.has_unnoticed_agent()?;
@@ -186,7 +187,7 @@ impl Trial<'_> {
             let now = self.watch.now();
             self.show_progress(now);
             let next = self.planned.first_entry();
-            // Without a healing, faults still end after their own time.
+            // If faults are not healed, each still ends after its own duration.
             let is_healed = self.healed_at.is_some() && self.simulated.plan.scenario.liveness.heal;
             let next = next.filter(|next| !is_healed && next.key().0 < until);
             match next {
@@ -196,7 +197,7 @@ impl Trial<'_> {
                     self.on_planned(planned)?;
                 }
                 _ if now >= until => {
-                    // A stand-in that gets SIGKILL does not record that it ceases to serve.
+                    // A stand-in that gets SIGKILL cannot record that it is no longer ready.
                     self.watch.check_processes(|_| true);
                     return Ok(());
                 }
@@ -213,7 +214,7 @@ impl Trial<'_> {
             let name = match response.status {
                 200..300 => "operator-done",
                 status => {
-                    let text = format!("{} answers {status}: {}", request.path, response.text());
+                    let text = format!("{} returned {status}: {}", request.path, response.text());
                     self.watch.announce(&text);
                     "operator-refused"
                 }
@@ -240,7 +241,7 @@ impl Trial<'_> {
 
     fn heal(&mut self) -> io::Result<()> {
         self.watch
-            .announce("everything is healed; the cluster is to converge");
+            .announce("all faults are healed; the cluster must now converge");
         self.heal_network()?;
         let all: Vec<usize> = (0..self.hosts.all.len()).collect();
         self.on_planned(Planned::Resume(all.clone()))?;

@@ -1,5 +1,5 @@
 //! Follows the logs of a real run and the processes of its tasks. Counts events as the simulator
-//! does, and checks the promises about tasks with the simulator's checker.
+//! does, and checks the task invariants with the simulator's checker.
 
 use crate::hosts::Hosts;
 use crate::lines;
@@ -30,10 +30,11 @@ pub(crate) const INVARIANTS: [&str; 4] = [
 /// The exit status of a process whose flags are invalid.
 const EXIT_USAGE: i32 = 2;
 
-/// A demand of `expect.serving`.
+/// An assertion from `expect.serving`.
 pub(crate) struct Demand {
     pub least: u64,
-    /// The fewest that have served since enough first did, and how many faults had begun by then.
+    /// The fewest ready instances since enough were first ready, and the number of faults that had
+    /// started by then.
     pub met: Option<(u64, u64)>,
 }
 
@@ -69,9 +70,9 @@ pub(crate) struct Watch {
     pub instance: Option<usize>,
     /// The instances that have led.
     instances: BTreeSet<usize>,
-    /// The app of each process that serves.
+    /// The app of each ready process.
     serves: BTreeMap<u32, String>,
-    /// The apps of the processes that have begun to serve since the steps were last checked.
+    /// The apps of the processes that became ready since the steps were last checked.
     pub healthy: Vec<String>,
     pub demands: BTreeMap<String, Demand>,
     /// The ids of the agents that the masters have not given up.
@@ -85,16 +86,16 @@ pub(crate) struct Watch {
     /// The id with which each agent has registered last.
     pub agent_ids: BTreeMap<usize, String>,
     pub frameworks: BTreeMap<usize, FrameworkId>,
-    /// Whether each scheduler's present process is subscribed, and what it still has to do.
+    /// For each scheduler: whether its current process is subscribed, and its remaining work.
     pub statuses: BTreeMap<usize, (bool, String)>,
     /// What has happened at which node since the steps were last checked.
     pub occurrences: Vec<(String, Option<usize>)>,
-    /// The first promise that was broken.
+    /// The first invariant that was violated.
     pub broken: Option<Broken>,
 }
 
 impl Watch {
-    /// The run begins with this call.
+    /// Creates the watcher, and starts the run's clock.
     pub fn new(is_verbose: bool) -> Watch {
         Watch {
             is_verbose,
@@ -116,12 +117,13 @@ impl Watch {
         *longest = (took.as_millis() as u64).max(*longest);
     }
 
-    /// How many instances of an app serve.
+    /// How many instances of an app are ready.
     pub fn serving(&self, app: &str) -> u64 {
         self.serves.values().filter(|other| *other == app).count() as u64
     }
 
-    /// Called when a process begins to serve `app`, or ceases to if that is empty.
+    /// Called when a process becomes ready as an instance of `app`, or stops being ready if `app`
+    /// is empty.
     fn on_serves(&mut self, pid: u32, app: &str) {
         let app = match self.serves.remove(&pid) {
             Some(before) => before,
@@ -132,7 +134,7 @@ impl Watch {
             }
         };
         let count = self.serving(&app);
-        self.show(self.now(), "*", &format!("{count} of {app} serve"));
+        self.show(self.now(), "*", &format!("{count} of {app} ready"));
         if let Some(Demand { least, met }) = self.demands.get_mut(&app) {
             let faults = self.counts.get("faults").copied().unwrap_or(0);
             let first = (count >= *least).then_some((count, faults));
@@ -143,7 +145,7 @@ impl Watch {
     /// Shows a line of progress on standard error.
     pub fn show(&self, at: Duration, who: &str, text: &str) {
         let line = format!("{}s  {who:<12} {text}", SimTime::ZERO + at);
-        // The run must go on if standard error was closed.
+        // The run must continue even if standard error was closed.
         let _ = writeln!(io::stderr(), "{}", tepui_render::plain(&line));
     }
 
@@ -163,7 +165,7 @@ impl Watch {
         }
     }
 
-    /// Reads all new lines, and notices the nodes that have ended by themselves.
+    /// Reads all new log lines, and detects nodes that have exited unexpectedly.
     pub fn look(&mut self, hosts: &mut Hosts) -> io::Result<()> {
         let mut ended = Vec::new();
         let mut found = Vec::new();
@@ -190,7 +192,7 @@ impl Watch {
             let host = &hosts.all[node];
             match host.role {
                 Role::Agent => self.on_agent_line(node, &text),
-                _ => self.on_line(at, (node, &host.name), &text),
+                _ => self.on_line(at, node, &host.name, &text),
             }
         }
         for (node, status) in ended {
@@ -198,7 +200,7 @@ impl Watch {
             host.node.kill();
             self.on_end(node);
             let log = host.node.log_text();
-            let found = format!("ended with {status}: {}", log.lines().last().unwrap_or(""));
+            let found = format!("exited with {status}: {}", log.lines().last().unwrap_or(""));
             match status.code() {
                 Some(0) => host.has_left = true,
                 Some(EXIT_USAGE) => return Err(io::Error::other(format!("{} {found}", host.name))),
@@ -255,7 +257,7 @@ impl Watch {
 
     /// Notices which processes have ended, among those of the selected tasks.
     pub fn check_processes(&mut self, selects: impl Fn(&TaskId) -> bool) {
-        // A process that has ended has no program any more, also before it is reaped.
+        // An exited process has no `exe` link, even before it is reaped.
         let runs = |pid: &u32| Path::new(&format!("/proc/{pid}/exe")).read_link().is_ok();
         let selected = self.processes.iter().filter(|(_, (_, task))| selects(task));
         for pid in Vec::from_iter(selected.map(|(pid, _)| *pid).filter(|pid| !runs(pid))) {
@@ -273,7 +275,7 @@ impl Watch {
         }
     }
 
-    fn on_line(&mut self, at: Duration, (node, name): (usize, &str), text: &str) {
+    fn on_line(&mut self, at: Duration, node: usize, name: &str, text: &str) {
         self.timings.read(at, name, text);
         let occurrence = lines::occurrence(text);
         let is_frequent = matches!(
@@ -401,7 +403,7 @@ mod tests {
                 "ran" => watch.on_start(&format!("{} F t", u32::MAX)).unwrap(),
                 state => {
                     let line = format!("{}TASK_{state} F t", scheduler::RECEIVED);
-                    watch.on_line(Duration::ZERO, (0, "web"), &line);
+                    watch.on_line(Duration::ZERO, 0, "web", &line);
                 }
             }
         }

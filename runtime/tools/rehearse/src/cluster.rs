@@ -23,13 +23,13 @@ pub struct Service {
     pub view: AppView,
     /// The machine of each instance that runs.
     pub homes: Vec<usize>,
-    /// How many of them serve.
+    /// How many of the running instances are ready.
     pub serving: u32,
-    /// Of each version in which its tasks may start.
+    /// The reliability of each version in which the app's tasks may start.
     pub reliability: Vec<Reliability>,
-    /// The longest time for which one of its instances has run without serving.
+    /// The longest time that an instance has been running without becoming ready.
     pub starting_for: Duration,
-    /// Whether it does nothing unless it is changed, or loses a host.
+    /// Whether the app stays as it is unless it is changed or loses a host.
     pub is_steady: bool,
 }
 
@@ -59,7 +59,7 @@ pub struct Cluster {
     /// attributes are set.
     pub machines: Vec<Machine>,
     pub agent_ids: Vec<AgentId>,
-    /// The scheduler of apps as a new leader begins.
+    /// The service scheduler, in the state in which a new leader starts.
     pub services: Option<Services>,
     pub apps: BTreeMap<String, Service>,
     pub jobs: Vec<JobPlaces>,
@@ -68,10 +68,11 @@ pub struct Cluster {
     pub notes: Vec<String>,
 }
 
-/// Leaves one scheduler of a kind. The others become frameworks like any other.
+/// Selects one scheduler of a kind. The others are treated as ordinary frameworks.
 ///
-/// `selector` is a framework's name or id, or empty for the only one, or for the one named `usual`.
-pub fn choose_scheduler(
+/// `selector` is a framework's name or ID. If it is empty, the only scheduler is selected, or the
+/// one named `usual`.
+pub(crate) fn choose_scheduler(
     export: &mut Export,
     is_of_kind: fn(&Scheduler) -> bool,
     selector: &str,
@@ -119,8 +120,8 @@ fn machine(id: &AgentId, agent: &Agent) -> Machine {
 }
 
 impl Cluster {
-    /// `name` is for messages.
-    pub fn of(name: &str, export: Export) -> Result<Cluster, String> {
+    /// Indexes an export. `name` is used in error messages.
+    pub(crate) fn of(name: &str, export: Export) -> Result<Cluster, String> {
         let present = export
             .agents
             .iter()
@@ -194,7 +195,7 @@ impl Cluster {
             return;
         };
         let existing = existing_instances(&self.export, services);
-        // The scheduler may delete these volumes, and so make room.
+        // The scheduler may delete these volumes, which frees capacity.
         let volumes = services.volumes().into_iter();
         let unattached: BTreeSet<PathId> = volumes
             .filter(|volume| volume.state != VolumeState::Attached)
@@ -274,7 +275,7 @@ impl Cluster {
         Some(app.group_role().unwrap_or(&apps.config.role))
     }
 
-    /// How many instances of an app serve now.
+    /// How many instances of an app are ready now.
     pub fn serving(&self, id: &str) -> u32 {
         self.apps.get(id).map_or(0, |service| service.serving)
     }

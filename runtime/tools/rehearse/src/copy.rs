@@ -1,4 +1,4 @@
-//! The copy of a cluster: read from its leader, or from a file.
+//! Reads the snapshot of a cluster from its leader, or from a file.
 
 use crate::described::{self, items};
 use serde_json::{Value, json};
@@ -17,7 +17,7 @@ use tepui_services::export::Program;
 const PAGE: usize = 500;
 const PAGES_MAX: usize = 400;
 
-/// What the apps of a live cluster run, by their ids. It is never written.
+/// The programs of a live cluster's apps, by app ID. They are never saved.
 pub type Programs = BTreeMap<String, Program>;
 
 fn unreadable(message: String) -> Failure {
@@ -49,7 +49,7 @@ fn list(get: Get<'_>, things: &str, selector: &str) -> Result<Value, Failure> {
             rows => rows?,
         };
         let listed = items(&rows["items"]);
-        // A former release ignores the parameter.
+        // Earlier releases ignore the parameter, and return no definitions.
         if listed.iter().any(|one| !one["definition"].is_object()) {
             let text = format!("the leader does not list definitions of {things}: upgrade it");
             return Err(unreadable(text));
@@ -61,7 +61,7 @@ fn list(get: Get<'_>, things: &str, selector: &str) -> Result<Value, Failure> {
     }
     let most = PAGE * PAGES_MAX;
     Err(Failure::usage(format!(
-        "a copy has at most {most} {things}"
+        "a snapshot holds at most {most} {things}"
     )))
 }
 
@@ -78,7 +78,7 @@ pub fn take(get: Get<'_>, selectors: Selectors<'_>) -> Result<Export, Failure> {
         Ok(document) => {
             file::read(&document).map_err(|why| unreadable(format!("the leader's export {why}")))
         }
-        // A leader of 0.2.0 does not have the route, and refuses it to all but administrators.
+        // A 0.2.0 leader lacks this route, and denies access to it for all but administrators.
         Err(failure) if matches!(failure.code, code::MISSING | code::REFUSED) => {
             described::export(&describe(get, selectors)?).map_err(unreadable)
         }
@@ -95,14 +95,15 @@ fn describe(get: Get<'_>, selectors: Selectors<'_>) -> Result<Value, Failure> {
     });
     match list(get, "jobs", selectors.jobs) {
         Ok(jobs) => copy["jobs"] = jobs,
-        // A user who deploys apps need not have the right to see jobs.
+        // A user who deploys apps may lack the permission to view jobs.
         Err(failure) if failure.code == code::REFUSED => copy["jobs_hidden"] = true.into(),
         Err(failure) => return Err(failure),
     }
     Ok(copy)
 }
 
-/// Reads what an export lacks, and what tells whether a file replaces the instances of an app.
+/// Reads the apps' programs, which an export omits. They determine whether a file replaces an app's
+/// instances.
 pub fn programs(get: Get<'_>, selector: &str) -> Result<Programs, Failure> {
     let mut programs = Programs::new();
     for item in items(&list(get, "apps", selector)?["items"]) {
@@ -122,13 +123,13 @@ pub fn read_json(path: &Path, most: u64) -> Result<Value, Failure> {
     Ok(<[Value; 1]>::try_from(documents).map_or_else(Value::Array, |[one]| one))
 }
 
-/// Reads a saved copy.
+/// Reads a saved snapshot.
 pub fn load(path: &Path) -> Result<Export, Failure> {
     let name = path.display();
     if !path.exists() {
         return Err(Failure::usage(format!(
-            "there is no copy {name}: `tepui rehearse --save FILE` makes one; a live cluster is \
-             named by --master or --context"
+            "there is no snapshot {name}: create one with `tepui rehearse --save FILE`, or \
+             select a live cluster with --master or --context"
         )));
     }
     let document = read_json(path, PAGE_BYTES_MAX)?;

@@ -14,7 +14,7 @@ pub fn ignored_keys(definition: &Value) -> Option<String> {
     tepui_documents::unknown_keys(tepui_documents::Kind::of(definition), definition)
 }
 
-/// A change that defines apps or a group, as a scenario has it. `None` for any other change.
+/// The scenario form of a change that defines apps or a group. `None` for any other change.
 pub fn written(change: &Change) -> Option<Vec<Value>> {
     match change {
         Change::Group { group, .. } => Some(vec![written_group(group)]),

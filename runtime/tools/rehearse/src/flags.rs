@@ -45,17 +45,17 @@ pub struct Flags {
     /// Cancel the open deployments of the changed apps, as `--force` of other commands does.
     #[arg(long)]
     pub(crate) force: bool,
-    /// Cut the power of a host, or of all hosts with an attribute such as rack=r1, for good. With
-    /// another change, this happens in the middle of it.
+    /// Permanently cut the power of a host, or of all hosts with an attribute such as rack=r1. With
+    /// another change, this happens in the middle of that change.
     #[arg(long, value_name = "HOST")]
     pub(crate) lose: Vec<String>,
-    /// Lose another `host`, or another value of an attribute such as `rack`, in each run.
+    /// Lose a different `host`, or a different value of an attribute such as `rack`, in each run.
     #[arg(long, value_name = "FIELD", conflicts_with = "lose")]
     pub(crate) lose_any: Option<String>,
     #[command(flatten)]
     pub(crate) programs: Programs,
-    /// How many instances must always serve; without an app, of every app. By default, as many as
-    /// its upgradeStrategy promises, or 1 if hosts are drained or lost.
+    /// How many instances must be ready at all times; applies to every app if none is given. By
+    /// default, as many as its upgradeStrategy guarantees, or 1 if hosts are drained or lost.
     #[arg(long, value_name = "[APP=]COUNT", value_parser = count, help_heading = "Demands")]
     pub(crate) at_least: Vec<(String, u32)>,
     /// The simulated time after which the change must be done.
@@ -64,10 +64,10 @@ pub struct Flags {
     pub(crate) within: Duration,
     #[command(flatten)]
     pub(crate) outputs: Outputs,
-    /// Read a saved copy instead of a live cluster.
+    /// Read a saved snapshot instead of a live cluster.
     #[arg(long, value_name = "COPY", help_heading = "Cluster")]
     pub(crate) from: Option<PathBuf>,
-    /// Save a copy of the cluster. It has no commands, variables or secrets.
+    /// Save a snapshot of the cluster. It contains no commands, variables or secrets.
     #[arg(long, value_name = "COPY", help_heading = "Cluster")]
     pub(crate) save: Option<PathBuf>,
     /// The scheduler's framework, if the cluster has several: its name or id.
@@ -77,22 +77,22 @@ pub struct Flags {
     pub(crate) to: To,
 }
 
-/// How programs behave, which no definition states.
+/// How programs behave, which definitions do not specify.
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Programs")]
 pub(crate) struct Programs {
-    /// How long a program takes from its start until it serves.
+    /// How long a program takes to become ready after it starts.
     // The default is shorter than the 5 s after which the scheduler trusts a task without health
-    // checks. Otherwise the assumption alone would fail every upgrade of such an app.
+    // checks. Otherwise this assumption alone would fail every rolling update of such an app.
     #[arg(long, value_name = "TIME[..TIME]", default_value = "1s..4s", value_parser = times)]
     pub healthy_after: [Duration; 2],
-    /// How long a program takes to end after SIGTERM.
+    /// How long a program takes to exit after SIGTERM.
     #[arg(long, value_name = "TIME[..TIME]", default_value = "0s..1s", value_parser = times)]
     pub stops_after: [Duration; 2],
-    /// The new version runs, but never serves.
+    /// Assume that the new version runs, but never becomes ready.
     #[arg(long)]
     pub never_healthy: bool,
-    /// The new version fails this long after each start.
+    /// Assume that the new version crashes this long after each start.
     #[arg(long, value_name = "TIME[..TIME]", value_parser = times)]
     pub crashes_after: Option<[Duration; 2]>,
 }
@@ -114,13 +114,13 @@ pub(crate) struct Outputs {
     /// How many runs at once [default: one for each core].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub jobs: Option<u16>,
-    /// Write one JSON object, and nothing else.
+    /// Print only one JSON object.
     #[arg(long)]
     pub json: bool,
-    /// Write a page about the worst run.
+    /// Write an HTML report about the worst run.
     #[arg(long, value_name = "FILE")]
     pub html: Option<PathBuf>,
-    /// Write only the chart of that page.
+    /// Write only the chart of the HTML report.
     #[arg(long, value_name = "FILE")]
     pub svg: Option<PathBuf>,
     /// Write the worst run as a scenario, which `tepui sim run` repeats.

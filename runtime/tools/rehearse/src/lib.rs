@@ -1,21 +1,20 @@
-//! `tepui rehearse`: plays a change on a simulated copy of a cluster. The guide is
+//! `tepui rehearse`: simulates a change on a snapshot of a cluster. The guide is
 //! `sim/docs/rehearse.md`.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `copy`, `described` | reads the export of a cluster, or makes one of what 0.2.0 shows |
+//! | `copy`, `described` | reads the export of a cluster, or builds one from a 0.2.0 snapshot |
 //! | `cluster` | that export, with its apps, jobs and hosts |
-//! | `flags`, `file`, `change` | what the user asks |
+//! | `flags`, `file`, `change` | the requested change |
 //! | `scenario` | one run as a scenario, which is all that the simulator receives |
-//! | `doubts`, `rivals` | what cannot be told |
-//! | `runs`, `rehearsal` | runs seeds, and finds the smallest run that goes wrong |
-//! | `remedies`, `words` | what would help; the sentences |
+//! | `uncertainties`, `rivals` | what a rehearsal cannot determine |
+//! | `runs`, `rehearsal` | runs seeds, and finds the smallest run that fails |
+//! | `remedies`, `words` | what would help; the output text |
 
 mod change;
 mod cluster;
 mod copy;
 mod described;
-mod doubts;
 mod file;
 mod flags;
 mod rehearsal;
@@ -25,6 +24,7 @@ mod runs;
 mod scenario;
 #[cfg(test)]
 mod tests;
+mod uncertainties;
 mod words;
 
 pub use flags::Flags;
@@ -64,7 +64,7 @@ pub fn run(flags: &Flags) -> ExitCode {
     }))
 }
 
-/// Reads the copy or the live cluster. Only the latter has programs to compare `file` with.
+/// Reads the snapshot or the live cluster. Only a live cluster has programs to compare `file` with.
 fn read_cluster(
     flags: &Flags,
     file: Option<&Value>,
@@ -137,7 +137,8 @@ pub fn rehearse(
     }
     let mut changed = change.orders.new_versions.iter();
     if programs.is_none() && file.is_some() && changed.any(|id| cluster.serving(id) > 0) {
-        let text = "The file replaces all instances: a copy has no commands to compare it with.";
+        let text =
+            "The file replaces all instances: a snapshot has no commands to compare it with.";
         cluster.notes.push(text.into());
     }
     let definitions = file.iter().flat_map(file::definitions);
@@ -167,7 +168,7 @@ fn write(path: Option<&Path>, text: &dyn Fn() -> String) -> Result<(), Failure> 
         .map_err(|error| Failure::usage(format!("cannot write {}: {error}", path.display())))
 }
 
-/// Writes the answer and all that belongs to it, and returns the exit code.
+/// Prints the verdict, writes the requested files, and returns the exit code.
 fn conclude(
     flags: &Flags,
     player: &Player<'_>,
@@ -179,7 +180,7 @@ fn conclude(
     let shown = rehearsal.shown();
     let mut line = |text: &str| (!outputs.json).then(|| say(text));
     let answer = rehearsal.answer();
-    // The rest needs more runs, so the answer is written first.
+    // Print the verdict first, because finding remedies takes more runs.
     for text in [&answer].into_iter().chain(&rehearsal.notes) {
         line(text);
     }
@@ -246,7 +247,7 @@ fn verdict(rehearsal: &Rehearsal, runs: u64) -> (&'static str, u8) {
         Some(Wrong::TooFew(_)) => ("too_few_serve", code::FAILED),
         Some(Wrong::Refused(_)) => ("refused", code::FAILED),
         None if (rehearsal.count as u64) < runs => ("interrupted", code::INTERRUPTED),
-        None if !rehearsal.doubts.is_empty() => ("cannot_tell", CANNOT_TELL),
+        None if !rehearsal.uncertainties.is_empty() => ("cannot_tell", CANNOT_TELL),
         None if shown.returned.is_some() => ("returned", code::DONE),
         None => ("fits", code::DONE),
     }
@@ -267,7 +268,7 @@ fn as_json(rehearsal: &Rehearsal) -> Value {
     json!({
         "answer": rehearsal.answer(), "notes": rehearsal.notes, "done_after_s": times,
         "runs": rehearsal.count, "runs_wrong": rehearsal.wrong,
-        "removes": rehearsal.change.orders.removed, "unknown": rehearsal.doubts,
+        "removes": rehearsal.change.orders.removed, "unknown": rehearsal.uncertainties,
         "run": { "seed": run.seed, "lost": lost, "apps": Value::from_iter(apps) },
     })
 }

@@ -3,9 +3,9 @@
 //! Seeds run in batches of fixed sizes, so that the answer does not depend on the number of cores.
 
 use crate::change::Change;
-use crate::doubts;
 use crate::remedies::SEEDS_MAX;
 use crate::runs::{Played, Player, Wrong};
+use crate::uncertainties;
 use crate::words;
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};
@@ -18,13 +18,13 @@ pub type Say<'a> = &'a mut dyn FnMut(&str);
 const FIRST: u64 = 4;
 const AGENTS_LARGE: usize = 200;
 
-/// The runs between two checks whether to go on.
+/// The number of runs between two checks whether to continue.
 const BATCH: u64 = 32;
 
 /// How often a log receives a line about the progress. A terminal has a bar instead.
 const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 
-/// All that was found about a change.
+/// The results of rehearsing a change.
 pub struct Rehearsal {
     /// The smallest part of the change that goes wrong, or the whole change.
     pub change: Change,
@@ -35,21 +35,21 @@ pub struct Rehearsal {
     pub wrong: usize,
     /// Sentences that follow the answer.
     pub notes: Vec<String>,
-    /// Why the answer cannot be "Fits", even if all runs go well.
-    pub doubts: Vec<String>,
+    /// Why the verdict cannot be "Fits", even if all runs pass.
+    pub uncertainties: Vec<String>,
     /// A sentence about the apps that the change removes.
     removal: Option<String>,
 }
 
 impl Rehearsal {
-    /// `None` if Ctrl-C came before the first run.
+    /// Runs the rehearsal. `None` if Ctrl-C was pressed before the first run.
     pub fn play(
         player: &Player<'_>,
         mut change: Change,
         runs: u64,
         say: Say<'_>,
     ) -> Result<Option<Rehearsal>, Failure> {
-        if let Some(why) = doubts::obstacle(player.cluster, &change) {
+        if let Some(why) = uncertainties::obstacle(player.cluster, &change) {
             let refused = Played {
                 seed: 1,
                 wrong: Some(Wrong::Refused(why)),
@@ -60,14 +60,17 @@ impl Rehearsal {
             return Ok(Some(all));
         }
         let is_large = player.cluster.machines.len() > AGENTS_LARGE;
-        let first = 1..=(FIRST >> u8::from(is_large)).min(runs);
+        let first_runs = if is_large { FIRST / 2 } else { FIRST };
+        let first = 1..=first_runs.min(runs);
         if let Some([alone, _]) = change.parts() {
-            // The rest happens in the middle of the first part, so its duration is needed.
+            // Measure the first part alone, because the rest of the change is timed to happen in
+            // the middle of it.
             let played = player.many(&alone, &first)?;
             if played.iter().any(|run| run.wrong.is_some()) {
                 let mut all = Rehearsal::of(player, alone, played);
-                all.notes
-                    .push("So the hosts that go in the middle of it were not tried.".into());
+                all.notes.push(
+                    "So the drain or loss of hosts in the middle of it was not tried.".into(),
+                );
                 return Ok(Some(all));
             }
             change.span = played.iter().map(|run| run.took).max().unwrap_or_default();
@@ -77,12 +80,12 @@ impl Rehearsal {
             return Ok(None);
         }
         let mut all = Rehearsal::of(player, change, played);
-        if all.goes_on(runs) {
-            // The losses that are left will be tried.
-            all.doubts = doubts::find(player.cluster, &all.change, runs as usize);
+        if all.should_continue(runs) {
+            // Count all requested runs, because the remaining losses will still be tried.
+            all.uncertainties = uncertainties::find(player.cluster, &all.change, runs as usize);
             say(&format!("So far: {}", all.answer()));
         }
-        if all.goes_on(runs) {
+        if all.should_continue(runs) {
             all = all.with_more(player, runs)?;
         }
         all.reduce(player)?;
@@ -94,7 +97,7 @@ impl Rehearsal {
         let notes = Vec::from_iter((wrong > 0).then(|| words::how_often(&change, &runs)));
         Rehearsal {
             count: runs.len(),
-            doubts: doubts::find(player.cluster, &change, runs.len()),
+            uncertainties: uncertainties::find(player.cluster, &change, runs.len()),
             removal: words::removal(player.cluster, &change),
             change,
             runs,
@@ -103,15 +106,15 @@ impl Rehearsal {
         }
     }
 
-    /// After a failure, only the losses that were not tried yet are of interest.
-    fn goes_on(&self, runs: u64) -> bool {
+    /// Whether more runs are needed. After a failure, only the remaining losses are of interest.
+    fn should_continue(&self, runs: u64) -> bool {
         (self.count as u64) < runs && (self.wrong == 0 || self.count < self.change.losses.len())
     }
 
     fn with_more(mut self, player: &Player<'_>, runs: u64) -> Result<Rehearsal, Failure> {
         let bar = tepui_render::progress::bar("rehearse", runs, "runs");
         let mut logged = Instant::now();
-        while self.goes_on(runs) && !player.is_interrupted() {
+        while self.should_continue(runs) && !player.is_interrupted() {
             let done = self.count as u64;
             bar.set_position(done);
             if bar.is_hidden() && logged.elapsed() >= PROGRESS_EVERY {
@@ -132,10 +135,13 @@ impl Rehearsal {
         Ok(Rehearsal::of(player, self.change, self.runs))
     }
 
-    /// Leaves out the first part of the change, if the rest goes wrong in the same way without it.
-    /// No agent or app is left out, because the run must remain one of the user's cluster.
+    /// Drops the first part of the change if the rest fails in the same way without it. Agents and
+    /// apps are never dropped, because the run must still represent the user's cluster.
     fn reduce(&mut self, player: &Player<'_>) -> Result<(), Failure> {
-        let Some([_, rest]) = self.change.parts().filter(|_| self.wrong > 0) else {
+        if self.wrong == 0 {
+            return Ok(());
+        }
+        let Some([_, rest]) = self.change.parts() else {
             return Ok(());
         };
         let kind = |run: &Played| run.wrong.as_ref().map(std::mem::discriminant);
@@ -155,12 +161,12 @@ impl Rehearsal {
             (self.change, self.runs) = (rest, smaller);
         } else if is_harmless {
             let alone = words::what(&rest, self.shown().seed);
-            self.notes.push(format!("By itself, {alone} goes well."));
+            self.notes.push(format!("On its own, {alone} goes well."));
         }
         Ok(())
     }
 
-    /// The runs that went wrong: the most serious kind first, and of that the smallest.
+    /// The failed runs: the most serious kind of failure first, and within a kind the smallest run.
     pub fn failed(&self) -> Vec<&Played> {
         let mut all: Vec<&Played> = self.runs.iter().filter(|run| run.wrong.is_some()).collect();
         all.sort_by_key(|run| match run.wrong {
@@ -171,7 +177,8 @@ impl Rehearsal {
         all
     }
 
-    /// The smallest run that went wrong. Otherwise the longest of those in which the fewest served.
+    /// The smallest failed run. If none failed, the longest of the runs with the fewest ready
+    /// instances.
     pub fn shown(&self) -> &Played {
         let share = |run| words::weakest(run).map(|(_, one, size)| words::share(one.least, size));
         let worst = self
@@ -196,7 +203,9 @@ impl Rehearsal {
         let run = self.shown();
         let mut sentences = vec![match &run.wrong {
             Some(wrong) => words::goes_wrong(&self.change, run, wrong),
-            None if !self.doubts.is_empty() => words::cannot_tell(&self.doubts, self.count),
+            None if !self.uncertainties.is_empty() => {
+                words::cannot_tell(&self.uncertainties, self.count)
+            }
             None => words::fits(run, self.count, self.times().unwrap_or_default()),
         }];
         sentences.extend(self.removal.clone());

@@ -1,4 +1,5 @@
-//! What would help. Each remedy was tried in the simulator, or follows from where instances run.
+//! Suggests remedies for a failed rehearsal. Each remedy is tested in the simulator, or follows
+//! from where instances run.
 
 use crate::change::Change;
 use crate::runs::{Played, Player, Serving, Wrong};
@@ -14,7 +15,7 @@ use tepui_services::{App, HealthCheck, HealthProtocol, Ratio, UnreachableStrateg
 /// Each remedy is tried with this many of the seeds that went wrong.
 pub const SEEDS_MAX: usize = 3;
 
-/// How many agents are added, until that is enough.
+/// The numbers of additional agents to try, in order, until one is enough.
 const ADDED: [usize; 9] = [1, 2, 3, 4, 6, 8, 16, 32, 64];
 
 /// Sentences about what would help. `failed` are runs that went wrong, the shown one first.
@@ -23,7 +24,8 @@ pub fn find(player: &Player<'_>, change: &Change, failed: &[&Played]) -> Vec<Str
     let failed = &failed[..failed.len().min(SEEDS_MAX)];
     let helps = |other: &Change| {
         failed.iter().all(|run| {
-            // A remedy for a change that is never done need not also prevent a short outage.
+            // A remedy for a change that never finishes does not also have to prevent a short
+            // outage.
             let is_better = |new: Played| match (new.wrong, &run.wrong) {
                 (Some(Wrong::TooFew(id)), Some(Wrong::NotDone(_))) => {
                     run.apps.get(&id).is_some_and(|old| old.least < old.floor)
@@ -60,7 +62,7 @@ fn short(run: &Played) -> impl Iterator<Item = (&String, &Serving)> {
         .filter(|(_, serving)| serving.at_end < serving.wanted)
 }
 
-/// As many instances as there was room for, if one app is scaled.
+/// If one app is scaled: the same change with only as many instances as did fit.
 fn fewer(change: &Change, run: &Played) -> Option<(String, Change)> {
     let (id, serving) =
         short(run).find(|(id, _)| change.orders.scale.iter().any(|one| one.0 == **id))?;
@@ -71,7 +73,7 @@ fn fewer(change: &Change, run: &Played) -> Option<(String, Change)> {
     (count > serving.before).then(|| (format!("Scale {id} to {count} instead"), other))
 }
 
-/// Other settings, if one definition is deployed and it is no group.
+/// Alternative settings to try, if the change deploys a single app.
 fn of_definition(change: &Change, run: &Played, is_stuck: bool) -> Vec<(String, Change)> {
     let mut trials = Vec::new();
     let orders = change.orders.editable();
@@ -94,7 +96,7 @@ fn of_definition(change: &Change, run: &Played, is_stuck: bool) -> Vec<(String, 
             grace_period: grace.max(Duration::from_secs(300)),
             ..HealthCheck::default()
         };
-        let text = "Add a health check, so that old instances stay until new ones serve";
+        let text = "Add a health check, so that old instances stay until new ones are ready";
         with(text.into(), &|app| app.health_checks = vec![check.clone()]);
     } else if app
         .health_checks
@@ -109,15 +111,16 @@ fn of_definition(change: &Change, run: &Played, is_stuck: bool) -> Vec<(String, 
             }
         });
     }
-    // The other settings lower the number that must serve. That is no remedy for too few.
+    // The remaining settings lower the required number of ready instances, which does not fix an
+    // outage.
     let count = app.instances as usize;
     if is_stuck && count > 0 && app.upgrade.min_healthy(count) == count {
         let percent = (count - 1) * 100 / count;
         let share = percent as f64 / 100.0;
         let least = (count * percent).div_ceil(100);
         let text = format!(
-            "Set upgradeStrategy.minimumHealthCapacity to {share}, so that an old instance ends \
-             first; {least} of {count} then serve"
+            "Set upgradeStrategy.minimumHealthCapacity to {share}, so that an old instance stops \
+             first; {least} of {count} are then ready"
         );
         let ratio = Ratio::percent(percent as _);
         with(text, &|app| app.upgrade.minimum_health_capacity = ratio);
@@ -141,7 +144,8 @@ fn starting_first(change: &Change) -> Option<(String, Change)> {
     Some((text.into(), other))
 }
 
-/// While a broken program occupies the only free room, the scheduler reports a lack of room.
+/// Tries a working program. While a broken program occupies the only free capacity, the scheduler
+/// reports a lack of capacity.
 fn working_program(change: &Change) -> Option<(String, Change)> {
     let mut other = change.clone();
     let programs = &mut other.programs;
@@ -149,7 +153,7 @@ fn working_program(change: &Change) -> Option<(String, Change)> {
         std::mem::take(&mut programs.never_healthy) | programs.crashes_after.take().is_some();
     is_broken.then(|| {
         (
-            "Deploy a version that works: nothing else is in the way".into(),
+            "Deploy a version that works: nothing else is blocking".into(),
             other,
         )
     })
@@ -167,7 +171,7 @@ fn without_rivals(player: &Player<'_>, change: &Change) -> Option<(String, Chang
     Some((text, other))
 }
 
-/// One trial for each limited role in which the run starts tasks.
+/// One candidate remedy for each role with a limit in which the run starts tasks.
 fn without_limits(player: &Player<'_>, change: &Change, run: &Played) -> Vec<(String, Change)> {
     let cluster = player.cluster;
     let current = run
@@ -176,7 +180,11 @@ fn without_limits(player: &Player<'_>, change: &Change, run: &Played) -> Vec<(St
         .filter_map(|id| Some(cluster.apps.get(id)?.app()));
     let apps = current.chain(change.orders.after.values());
     let roles = apps.filter_map(|app| cluster.role_of(app));
-    let of_job = cluster.jobs_role().filter(|_| change.orders.job.is_some());
+    let of_job = if change.orders.job.is_some() {
+        cluster.jobs_role()
+    } else {
+        None
+    };
     let roles: BTreeSet<Role> = roles.chain(of_job).map(Role::top).collect();
     let mut trials = Vec::new();
     for role in roles {
@@ -193,7 +201,8 @@ fn without_limits(player: &Player<'_>, change: &Change, run: &Played) -> Vec<(St
     trials
 }
 
-/// More time, if the change may only be slow. Long runs are costly, so this is not always tried.
+/// Tries a longer deadline if the change may just be slow. Long runs are expensive, so this is not
+/// always tried.
 fn longer(player: &Player<'_>, change: &Change, run: &Played) -> Option<(String, Change)> {
     let apps = short(run).filter_map(|(id, _)| player.cluster.apps.get(id));
     let delays = apps.filter_map(|service| match service.app().unreachable {
@@ -249,7 +258,7 @@ fn more_agents(
         added: (model, count),
         ..change.clone()
     };
-    // One agent for each instance is the most that can help. If it does not, fewer do not either.
+    // At most one agent per instance can help. If that many do not help, fewer will not either.
     let most = run
         .apps
         .values()
@@ -269,7 +278,7 @@ fn more_agents(
     Some(format!("Add {agents} like {host}, with {cpus} and {mem}"))
 }
 
-/// For an app that has all its instances on the hosts that go.
+/// Advice for an app whose instances are all on the drained or lost hosts.
 fn spread(player: &Player<'_>, change: &Change, run: &Played) -> Option<String> {
     let short = run.apps.iter().filter(|(_, one)| one.least < one.floor);
     let mut apps = short.filter_map(|(id, _)| Some((id, player.cluster.apps.get(id)?)));
@@ -284,7 +293,10 @@ fn spread(player: &Player<'_>, change: &Change, run: &Played) -> Option<String> 
             )
         }
         _ if service.app().is_resident() => {
-            format!("Keep a copy of the data of {id}, with `tepui volumes save`: it is only there.")
+            format!(
+                "Back up the data of {id} with `tepui volumes save`: it exists only on that \
+                     host."
+            )
         }
         1 => format!("Run a second instance of {id} on another host first: its only one is there."),
         all => format!("Run an instance of {id} elsewhere first: all {all} are there."),

@@ -1,4 +1,5 @@
-//! Work that the runs do not simulate, or not at the right time, and that may take the room first.
+//! Work that may take the free capacity first, but that the runs do not simulate, or not at the
+//! right time.
 
 use crate::change::Change;
 use crate::cluster::{Cluster, Service};
@@ -7,12 +8,13 @@ use tepui_core::ids::AgentId;
 use tepui_services::placement::Reliability;
 use tepui_services::{App, AppChange, Change as Request, Mode, PathId, Services};
 
-/// A sentence, if such work leaves a doubt. `seeds` have different losses.
-pub fn doubt(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<String> {
+/// A sentence that explains why such work makes the verdict uncertain, if it does. `seeds` have
+/// different losses.
+pub fn uncertainty(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<String> {
     let is_searching = (cluster.services.as_ref()).is_some_and(Services::is_searching);
     let mut changed = change.orders.after.values().filter(|app| app.instances > 0);
     let mut agents = cluster.export.agents.keys();
-    // The search goes on while an unknown task may run on an agent that is away.
+    // The scheduler keeps searching while an unknown task may be running on a disconnected agent.
     if is_searching
         && let Some(app) = changed.find(|app| app.is_resident())
         && agents.any(|id| !cluster.export.answers(id))
@@ -27,12 +29,12 @@ pub fn doubt(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<String
         .filter(|app| app.is_resident());
     let searched = waiting.find(|app| !change.orders.after.contains_key(app.id.as_str()));
     let hit = other_framework(cluster, change, seeds);
-    // The runs do not know when such an app tries again.
+    // The runs cannot predict when such an app retries.
     let reserves_later = |one: &Service| {
         one.app().is_resident() && one.waits() && one.reliability.contains(&Reliability::Fails)
     };
     let has_load = !cluster.export.waiting.is_zero() || cluster.apps.values().any(reserves_later);
-    // What a removed app frees is offered at the moment at which the new apps ask.
+    // The resources of a removed app are offered just when the new apps request theirs.
     let races = !change.orders.removed.is_empty() && cluster.apps.values().any(Service::waits);
     if searched.is_none() && hit.is_none() && !has_load && !races {
         return None;
@@ -43,8 +45,8 @@ pub fn doubt(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<String
     }
     let lacks_room = |verdict: &Verdict| match verdict {
         Verdict::DoesNotFit(_) => true,
-        Verdict::CannotTell(doubt) => matches!(
-            doubt,
+        Verdict::CannotTell(uncertainty) => matches!(
+            uncertainty,
             Uncertainty::Order(_)
                 | Uncertainty::OpenDeployment(_)
                 | Uncertainty::TooManyApps(_)
@@ -55,7 +57,8 @@ pub fn doubt(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<String
     if !verdicts.iter().any(lacks_room) {
         return None;
     }
-    let restarts = |name| format!("{name} loses tasks, and may take the room for them first.");
+    let restarts =
+        |name| format!("{name} loses tasks, and their replacements may take the capacity first.");
     let race = races.then(|| Uncertainty::HiddenLoad.to_string());
     searched.map(rescued).or(hit.map(restarts)).or(race)
 }
@@ -80,7 +83,8 @@ fn other_framework<'a>(cluster: &'a Cluster, change: &Change, seeds: &[u64]) -> 
     Some(&hit.info.name)
 }
 
-/// What the calculation of previews says about each part of the change. It counts all rivals.
+/// The verdict of the preview calculation for each part of the change. It includes all competing
+/// work.
 fn verdicts(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<Vec<Verdict>> {
     let scheduler = cluster.framework_of_apps()?.info.id.as_ref()?;
     let mut capacity = Capacity::of(&cluster.export).ok()?;

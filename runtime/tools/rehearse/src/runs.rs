@@ -1,4 +1,4 @@
-//! Runs seeds, and reduces each outcome to what a user asks about.
+//! Runs seeds, and summarises each outcome for the user.
 
 use crate::change::Change;
 use crate::cluster::Cluster;
@@ -21,29 +21,29 @@ use tepui_sim::world::World;
 /// The exit code if the simulation itself failed.
 pub const BROKEN: u8 = 6;
 
-/// How many instances of one app served in a run.
+/// How many instances of one app were ready during a run.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Serving {
-    /// How many served before the change, should serve after it, and must always serve.
+    /// How many were ready before the change, should be ready after it, and must always be ready.
     pub before: u32,
     pub wanted: u32,
     pub floor: u32,
     pub least: u32,
     pub at_end: u32,
-    /// For how long fewer than `floor` served.
+    /// For how long fewer than `floor` instances were ready.
     pub short_for: Duration,
 }
 
 /// How a run went wrong.
 #[derive(Clone, Debug)]
 pub enum Wrong {
-    /// Too few instances of this app served.
+    /// Too few instances of this app were ready.
     TooFew(String),
-    /// It was not done in time. The text says what was missing.
+    /// The change did not finish in time. Contains what was missing.
     NotDone(String),
-    /// Its deployment missed its deadline. The text says how it ended, and why.
+    /// The deployment missed its deadline. Contains how it ended, and why.
     Failed(String),
-    /// It could not begin. The text says why.
+    /// The change could not start. Contains the reason.
     Refused(String),
     /// The simulator found an error in itself or in the core, or could not build the cluster.
     Broken(String),
@@ -54,11 +54,11 @@ pub enum Wrong {
 pub struct Played {
     pub seed: u64,
     pub wrong: Option<Wrong>,
-    /// Why the deployment failed, if it has undone itself.
+    /// Why the deployment failed, if it was rolled back.
     pub returned: Option<String>,
     /// From the beginning of the change until it was done, or the run ended.
     pub took: Duration,
-    /// From the same beginning until a number of serving instances last changed.
+    /// The time from the start of the change until the number of ready instances last changed.
     pub last_change: Duration,
     pub events: u64,
     pub apps: BTreeMap<String, Serving>,
@@ -72,7 +72,7 @@ pub struct Player<'a> {
 }
 
 impl Player<'_> {
-    /// The copy with which the run of a seed begins.
+    /// The snapshot from which the run of a seed starts.
     pub fn copy(&self, change: &Change, seed: u64) -> Value {
         tepui_export::file::write(&scenario::copy(self.cluster, change, seed))
     }
@@ -189,7 +189,7 @@ impl Player<'_> {
             .as_ref()
             .filter(|_| returned.is_none())
             .map(|one| match is_undone(&one) {
-                true => format!("fails, and undoes itself. {}", one.why),
+                true => format!("fails, and is rolled back. {}", one.why),
                 false => format!("fails. {}", one.why),
             });
         let mut wrong = wrong(outcome, world, failure, &apps);
@@ -199,7 +199,7 @@ impl Player<'_> {
                 if at_end < wanted
                     && let Some(defect) = words::defect(&cluster.defects, id)
                 {
-                    *why = format!("{id}: {at_end} of {wanted} instances serve. {defect}");
+                    *why = format!("{id}: {at_end} of {wanted} instances are ready. {defect}");
                 }
             }
         }
@@ -214,7 +214,8 @@ impl Player<'_> {
         }
     }
 
-    /// The failure of the change's deployment. One that stays counts more than one that is undone.
+    /// The failure of the change's deployment. A failure without a rollback takes precedence over
+    /// one that was rolled back.
     fn failed_deployment(&self, change: &Change, world: &World) -> Option<FailedDeployment> {
         use tepui_services::Outcome::{Failed, Reverted};
         let mut leaders = world.groups.iter().filter_map(|group| group.leader(world));
@@ -250,7 +251,7 @@ fn measured(mut serving: Serving, gauge: &Gauge, [begin, end]: [SimTime; 2]) -> 
     serving
 }
 
-/// A run goes wrong exactly if its scenario fails, so that `tepui sim run` agrees.
+/// How a run failed. It fails if and only if its scenario fails, so that `tepui sim run` agrees.
 fn wrong(
     outcome: &Outcome,
     world: &World,

@@ -1,7 +1,7 @@
-//! Makes the scenario of one run: the copy, the steps of the change, and what must hold.
+//! Builds the scenario of one run: the snapshot, the steps of the change, and the expectations.
 //!
-//! An app that is steady, and that the change does not concern, is only load. A run then costs as
-//! much as the change and the agents, not as much as all tasks.
+//! A steady app that the change does not affect is simulated only as load. The cost of a run then
+//! depends on the change and the number of agents, not on the number of tasks.
 
 use crate::change::Change;
 use crate::cluster::Cluster;
@@ -21,13 +21,13 @@ use tepui_workload::{SecretVersions, Secrets};
 /// The existing apps that the run of a seed simulates.
 pub fn simulated<'a>(cluster: &'a Cluster, change: &Change, seed: u64) -> BTreeSet<&'a str> {
     let after = &change.orders.after;
-    // The scheduler learns of a full agent only by its own tasks there.
+    // The scheduler learns about a full agent only through its own tasks on that agent.
     let needs_all_agents = after.values().any(|app| app.every_agent);
     let apps = cluster.apps.iter().filter(|(id, service)| {
         if change.is_alone && service.waits() && service.view.deployment.is_none() {
             return change.concerns(id, cluster, seed);
         }
-        // It can decide the order of two changed apps.
+        // An app with dependencies can determine the order of two changed apps.
         let links_apps = after.len() > 1 && !service.app().dependencies.is_empty();
         !service.is_steady || needs_all_agents || links_apps || change.concerns(id, cluster, seed)
     });
@@ -59,7 +59,7 @@ pub fn copy(cluster: &Cluster, change: &Change, seed: u64) -> Export {
         simulated.contains(id.as_str()) || !cluster.apps.contains_key(id.as_str())
     };
     (export.retain_apps(&keeps)).expect("the scheduler was restored from these entries");
-    if !crate::doubts::lists_all_secrets(&export) {
+    if !crate::uncertainties::lists_all_secrets(&export) {
         let names = change
             .orders
             .after
@@ -78,7 +78,7 @@ pub fn copy(cluster: &Cluster, change: &Change, seed: u64) -> Export {
     }
     let (model, count) = change.added;
     for number in 1..=count {
-        // The sign sorts after all that a master writes, so the other agents keep their numbers.
+        // `~` sorts after every ID that a master assigns, so the other agents keep their numbers.
         let id = AgentId::new(&format!("~added-{number:03}")).expect("it is an id");
         let mut info = Arc::clone(&cluster.agent(model).info);
         let own = Arc::make_mut(&mut info);
@@ -164,7 +164,9 @@ impl Stage<'_> {
         if is_new && programs.never_healthy {
             behave["never_healthy"] = true.into();
         }
-        if let Some(times) = programs.crashes_after.filter(|_| is_new) {
+        if let Some(times) = programs.crashes_after
+            && is_new
+        {
             behave["runs_for"] = json!(times.map(time));
             behave["fails"] = "100%".into();
         }
@@ -217,13 +219,13 @@ impl Stage<'_> {
         let change = self.change;
         let jobs = jobs(self.cluster, self.change, self.seed);
         let [begin, drain, loss] = change.times(self.seed);
-        // A run must not be launched on a host that is about to go, or whose loss the master has
-        // not noticed yet. It would count as started.
+        // Do not launch a job run on a host that is about to be removed, or whose loss the master
+        // has not detected yet. The run would count as started.
         let settings = &self.cluster.export.settings;
         let wait = if !change.losses.is_empty() {
             settings.agent_timeout() + settings.agent_ping_timeout * 2
         } else if !change.orders.after.is_empty() {
-            // The new instances of the same file take their room first.
+            // Wait, so that the new instances from the same file are placed first.
             Duration::from_secs(10)
         } else if change.removes_hosts() {
             Duration::from_secs(1)
@@ -234,7 +236,8 @@ impl Stage<'_> {
             let mut job = Job::clone(job);
             job.disabled = false;
             job.secrets = Secrets::default();
-            // A run that finds no room must wait until the end, and not be given up as missed.
+            // A job run that does not fit must keep waiting until the end, instead of counting as
+            // missed.
             job.epsilon = change.within + Duration::from_secs(60);
             let mut definition = tepui_formats::write_job(&job);
             // A job without a trigger runs once, when it is posted.
@@ -272,7 +275,7 @@ impl Stage<'_> {
         let last_step: Duration = change.times(self.seed).into_iter().sum();
         let mut liveness = json!({
             "heal": false,
-            // Only a deadline for the steps.
+            // This is only a deadline for the steps.
             "after": time(last_step + Duration::from_secs(600)),
             "within": time(change.within),
         });

@@ -1,7 +1,7 @@
-//! Rehearsals on saved copies.
+//! Tests rehearsals on saved snapshots.
 
-mod doubts;
 mod troubled;
+mod uncertainties;
 
 use crate::{Flags, copy, rehearse};
 use clap::Parser;
@@ -85,7 +85,7 @@ fn items_at<'a>(value: &'a mut Value, pointer: &str) -> &'a mut [Value] {
     value.pointer_mut(pointer).unwrap().as_array_mut().unwrap()
 }
 
-/// Whether a text is in the export within a copy or a scenario.
+/// Whether the export inside a snapshot or a scenario contains a string.
 fn export_contains(file: &str, text: &str) -> bool {
     let (_, document) = file.split_once("copy: ").unwrap_or(("", file));
     let export = tepui_export::file::read(&serde_json::from_str(document).unwrap()).unwrap();
@@ -124,8 +124,8 @@ fn an_upgrade_that_fits_is_answered_first_and_the_same_on_any_number_of_cores() 
     let directory = Directory::with(|_| {});
     directory.write("shop.json", &shop(0.75));
     let parts = [
-        "So far: Fits. At least 3 of 4 instances of /shop serve in all 4 runs",
-        "\nFits. At least 3 of 4 instances of /shop serve in all 6 runs, and it is done after",
+        "So far: Fits. At least 3 of 4 instances of /shop are ready in all 4 runs",
+        "\nFits. At least 3 of 4 instances of /shop are ready in all 6 runs, and it is done after",
     ];
     directory.expect("@shop.json --runs 6 --scenario @s.yaml", 0, &parts);
     assert_eq!(directory.repeat("s.yaml"), ExitCode::SUCCESS);
@@ -156,7 +156,11 @@ fn new_versions_that_do_not_work_go_wrong() {
         &["is not over"],
     );
     // This deployment is done before the first crash.
-    directory.expect("--restart /api --crashes-after 1min", 1, &["of /api serve"]);
+    directory.expect(
+        "--restart /api --crashes-after 1min",
+        1,
+        &["of /api is ready"],
+    );
     directory.expect(
         "--restart /api --crashes-after 0s --within 5min",
         1,
@@ -182,7 +186,7 @@ fn each_host_is_lost_and_jobs_that_need_it_are_found() {
     directory.expect(
         "--lose rack=r1 --within 5min",
         1,
-        &["/api: 1 of 2 instances serve"],
+        &["/api: 1 of 2 instances are ready"],
     );
 }
 
@@ -230,7 +234,7 @@ fn bad_input_is_refused() {
     let later = Directory::with(|copy| copy["tepui_copy"] = 3.into());
     later.expect("--restart /api", 2, &["version 3"]);
     let other = Directory::with(|copy| *copy = json!([]));
-    other.expect("--restart /api", 2, &["no copy of a cluster"]);
+    other.expect("--restart /api", 2, &["not a cluster snapshot"]);
 }
 
 #[test]
@@ -268,7 +272,11 @@ fn a_copy_of_the_previous_release_can_be_saved_again_and_says_what_it_lacks() {
     let directory = Directory::with(|_| {});
     directory.expect("--save @copy.json", 0, &["Saved 4 agents and 2 apps."]);
     assert!(directory.read("copy.json").contains(r#""tepui_copy":2"#));
-    directory.expect("--scale /api=1", 0, &["Fits.", "A copy of 0.2.0 lacks"]);
+    directory.expect(
+        "--scale /api=1",
+        0,
+        &["Fits.", "A snapshot from 0.2.0 lacks"],
+    );
     let app = json!({ "id": "a", "cmd": "x", "cpus": 0.1, "secrets": { "s": { "source": "db" } },
         "env": { "S": { "secret": "s" } } });
     directory.write("secret.json", &app);
@@ -377,7 +385,7 @@ fn a_broken_version_undoes_itself_and_canaries_are_promoted() {
     let mut shop = shop(1.0);
     shop["rollout"] = json!({ "deadlineSeconds": 30, "canaries": 1 });
     directory.write("shop.json", &shop);
-    let parts = ["Undoes itself", "At least 4 of 4 of /shop", "within 30 s"];
+    let parts = ["Rolls back", "At least 4 of 4 of /shop", "within 30 s"];
     directory.expect("@shop.json --never-healthy", 0, &parts);
     directory.expect(
         "@shop.json",
@@ -386,7 +394,7 @@ fn a_broken_version_undoes_itself_and_canaries_are_promoted() {
     );
     let full = Directory::with(|_| {});
     full.write("shop.json", &shop);
-    let parts = ["fails, and undoes itself", "too few cpus", "Add 1 agent"];
+    let parts = ["fails, and is rolled back", "too few cpus", "Add 1 agent"];
     full.expect("@shop.json", 1, &parts);
 }
 
@@ -410,7 +418,7 @@ fn an_app_that_scales_by_load_keeps_its_instances() {
     directory.expect("--scale /shop=7", 2, &["allows 1 to 6"]);
 }
 
-/// The copy, in which `/api` has the definition `api`, as the leader lists it.
+/// The snapshot as the leader lists it, with the definition `api` for `/api`.
 fn listing(api: &Value, progress: &Value, edit: impl FnOnce(&mut Value)) -> Directory {
     Directory::with(|copy| {
         edit(copy);

@@ -1,4 +1,4 @@
-//! The answer and its assumptions, as sentences.
+//! Formats the verdict and its assumptions as sentences.
 
 use crate::change::Change;
 use crate::cluster::{Cluster, Service};
@@ -15,7 +15,7 @@ use tepui_services::{App, PathId};
 /// At most this many apps or hosts are named one by one.
 const NAMED: usize = 5;
 
-/// As in `40 s` or `2 min 5 s`.
+/// Formats a duration, as in `40 s` or `2 min 5 s`.
 pub fn time(time: Duration) -> String {
     let seconds = time.as_secs_f64().round() as u64;
     match (seconds / 60, seconds % 60) {
@@ -42,7 +42,7 @@ pub fn some(names: &[&str]) -> String {
     }
 }
 
-/// The app of a run with the smallest share of instances that served all the time.
+/// The app with the smallest share of instances that stayed ready throughout a run.
 pub fn weakest(run: &Played) -> Option<(&String, &Serving, u32)> {
     let sized = run
         .apps
@@ -52,7 +52,7 @@ pub fn weakest(run: &Played) -> Option<(&String, &Serving, u32)> {
     sized.min_by_key(|(_, one, size)| share(one.least, *size))
 }
 
-/// In millionths.
+/// The ratio of `part` to `all`, in millionths.
 pub fn share(part: u32, all: u32) -> u64 {
     u64::from(part.min(all)) * 1_000_000 / u64::from(all)
 }
@@ -69,31 +69,31 @@ pub fn fits(worst: &Played, runs: usize, times: [Duration; 2]) -> String {
         false => format!("done after {median} (at most {longest})"),
     };
     if let Some(why) = &worst.returned {
-        let serve = weakest(worst).map_or(String::new(), |(id, serving, size)| {
+        let ready = weakest(worst).map_or(String::new(), |(id, serving, size)| {
             let least = serving.least.min(size);
-            let serve = by_number(&least, "serves", "serve");
-            format!(" At least {least} of {size} of {id} {serve} in {which}.")
+            let ready = by_number(&least, "is ready", "are ready");
+            format!(" At least {least} of {size} of {id} {ready} in {which}.")
         });
-        return format!("Undoes itself, and is {done}.{serve} {}", ended(why));
+        return format!("Rolls back, and is {done}.{ready} {}", ended(why));
     }
     let Some((id, serving, size)) = weakest(worst) else {
         return format!("Fits. In {which}, it is {done}.");
     };
     if serving.least == 0 {
-        let outage = format!("for a while no instance of {id} serves, which is allowed");
+        let outage = format!("for a while no instance of {id} is ready, which is allowed");
         return format!("Fits, but {outage} (--at-least). In {which}, it is {done}.");
     }
     let least = serving.least.min(size);
     let all = counted(size, "instance");
-    let serve = by_number(&least, "serves", "serve");
-    format!("Fits. At least {least} of {all} of {id} {serve} in {which}, and it is {done}.")
+    let ready = by_number(&least, "is ready", "are ready");
+    format!("Fits. At least {least} of {all} of {id} {ready} in {which}, and it is {done}.")
 }
 
-/// The answer if all runs went well, but `doubts` remain.
-pub fn cannot_tell(doubts: &[String], runs: usize) -> String {
-    let doubts = doubts[..doubts.len().min(NAMED)].join(" ");
+/// The verdict if all runs passed, but uncertainties remain.
+pub fn cannot_tell(uncertainties: &[String], runs: usize) -> String {
+    let uncertainties = uncertainties[..uncertainties.len().min(NAMED)].join(" ");
     let runs = counted(runs, "run");
-    format!("Cannot tell. {doubts} Apart from that, {runs} went well.")
+    format!("Cannot tell. {uncertainties} Apart from that, {runs} went well.")
 }
 
 /// Names the apps that the change removes, and says what becomes of their data.
@@ -171,16 +171,16 @@ pub fn goes_wrong(change: &Change, run: &Played, wrong: &Wrong) -> String {
                 at_end,
                 ..
             } = run.apps[id];
-            let serve = match least {
-                0 => format!("no instance of {id} serves"),
+            let ready = match least {
+                0 => format!("no instance of {id} is ready"),
                 _ => format!(
-                    "only {least} of {wanted} instances of {id} {}, and {floor} must",
-                    by_number(&least, "serves", "serve")
+                    "only {least} of {wanted} instances of {id} {}, and {floor} must be",
+                    by_number(&least, "is ready", "are ready")
                 ),
             };
             let more = if at_end < floor { " or more" } else { "" };
             format!(
-                "Goes wrong: in {what}, {serve}. That lasts {}{more}.",
+                "Goes wrong: in {what}, {ready}. That lasts {}{more}.",
                 time(short_for)
             )
         }
@@ -207,11 +207,11 @@ pub fn how_often(change: &Change, runs: &[Played]) -> String {
     format!("{text}, with {count} of {tried} losses: {names}.")
 }
 
-/// What the answer rests on. `run` is the run that is shown.
+/// The assumptions behind the verdict. `run` is the run that is shown.
 pub fn assumed(cluster: &Cluster, change: &Change, run: &Played) -> Vec<String> {
     let programs = &change.programs;
     let mut all = vec![format!(
-        "A program serves {} after its start, and ends {} after SIGTERM (--healthy-after, \
+        "A program is ready {} after it starts, and exits {} after SIGTERM (--healthy-after, \
          --stops-after).",
         between(programs.healthy_after),
         between(programs.stops_after)
@@ -220,11 +220,11 @@ pub fn assumed(cluster: &Cluster, change: &Change, run: &Played) -> Vec<String> 
         all.push(match (programs.never_healthy, programs.crashes_after) {
             (false, None) => "The new version works (--never-healthy, --crashes-after).".into(),
             (false, Some(times)) => format!("The new version fails after {}.", between(times)),
-            (true, _) => "The new version never serves.".into(),
+            (true, _) => "The new version never becomes ready.".into(),
         });
     }
     if orders_start_unseen(cluster, change) {
-        all.push("A version of which no task runs now works, unless its tasks have failed.".into());
+        all.push("A version without running tasks works, unless its tasks have failed.".into());
     }
     let floors: Vec<String> = run
         .apps
@@ -232,15 +232,15 @@ pub fn assumed(cluster: &Cluster, change: &Change, run: &Played) -> Vec<String> 
         .filter(|(_, serving)| serving.floor > 0)
         .map(|(id, one)| format!("{} of {id}", one.floor))
         .collect();
-    let serve = match &floors[..] {
+    let ready = match &floors[..] {
         [] => String::new(),
         all => format!(
-            ", and {} must serve (--at-least)",
+            ", and {} must be ready (--at-least)",
             some(&Vec::from_iter(all.iter().map(|one| &**one)))
         ),
     };
     all.push(format!(
-        "It must be done within {} (--within){serve}.",
+        "It must be done within {} (--within){ready}.",
         time(change.within)
     ));
     if !change.losses.is_empty() {
@@ -279,7 +279,7 @@ fn orders_start_unseen(cluster: &Cluster, change: &Change) -> bool {
     named.any(|id| cluster.apps.get(id).is_some_and(|one| one.homes.is_empty()))
 }
 
-/// What the rehearsal does in place of a user, and of the load.
+/// Sentences about what the rehearsal does on the user's behalf, and about the absence of load.
 fn adaptive(cluster: &Cluster, change: &Change, run: &Played) -> Vec<String> {
     let orders = &change.orders;
     let names = |wanted: &dyn Fn(&App) -> bool| {
@@ -299,7 +299,10 @@ fn adaptive(cluster: &Cluster, change: &Change, run: &Played) -> Vec<String> {
         is_upgraded && app.rollout.canaries > 0 && app.rollout.auto_promote.is_none()
     });
     let promoted = manual.map(|ids| {
-        format!("Canaries of {ids} are promoted as soon as they serve. You need `tepui promote`.")
+        format!(
+            "Canaries of {ids} are promoted as soon as they are ready. In the real cluster, \
+                 run `tepui promote`."
+        )
     });
     let scaled = names(&|app| app.autoscale.is_some())
         .map(|ids| format!("No load is simulated, so autoscale keeps the instances of {ids}."));
@@ -330,14 +333,14 @@ fn other_work(cluster: &Cluster, change: &Change, seed: u64) -> Vec<String> {
     if !silent.is_empty() {
         let hosts = some(&silent);
         all.push(format!(
-            "The hosts that do not answer now never return: {hosts}."
+            "The hosts that are unresponsive now never return: {hosts}."
         ));
     }
     let rivals = change.rivals(cluster);
     if !rivals.is_empty() {
         let apps = some(&rivals);
         all.push(format!(
-            "Instances of {apps} wait already, and compete for room."
+            "Instances of {apps} are already waiting, and compete for capacity."
         ));
     }
     let others = cluster
@@ -351,8 +354,8 @@ fn other_work(cluster: &Cluster, change: &Change, seed: u64) -> Vec<String> {
     match homes.filter(|home| change.removes(*home, seed)).count() {
         0 => {}
         count => all.push(format!(
-            "Jobs and other frameworks lose {}, and start none again. `tepui plan what-if` shows \
-             whether there is room for that.",
+            "Jobs and other frameworks lose {}, and do not replace them. `tepui plan what-if` \
+             shows whether the replacements would fit.",
             counted(count, "task")
         )),
     }

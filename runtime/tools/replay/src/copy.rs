@@ -8,17 +8,18 @@ use tepui_core::time::Wall;
 use tepui_core::words::counted;
 use tepui_export::{Everything, Recorded, Source};
 
-/// What a leader contributes to a copy.
+/// What a leader contributes to a snapshot.
 #[derive(Debug)]
 pub enum Part {
     Master(Ballot, Box<Source>),
-    /// With its term.
+    /// A scheduler's framework, its term and its state.
     Scheduler(FrameworkId, u64, Recorded),
 }
 
-/// Writes the copy, and returns the lines that tell what it has and lacks.
-pub fn save(mut parts: Vec<Part>, at: i64, path: &Path) -> Result<Vec<String>, String> {
-    // The recording of a leader that has died ends while it still leads. The latest one counts.
+/// Writes the snapshot, and returns lines that describe what it contains and omits.
+pub(crate) fn save(mut parts: Vec<Part>, at: i64, path: &Path) -> Result<Vec<String>, String> {
+    // The recording of a crashed leader ends while it is still the leader, so use the latest
+    // leader.
     parts.sort_by_key(|part| match part {
         Part::Master(ballot, _) => ballot.round,
         Part::Scheduler(_, term, _) => *term,

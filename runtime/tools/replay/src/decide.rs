@@ -13,22 +13,22 @@ use tepui_recorder::pack::Packer;
 use tepui_recorder::unpack::{Unpacker, Unreadable};
 use tepui_recorder::{Ending, format, tape};
 
-/// How many of a segment's last messages are kept for the page, and how much of each.
+/// How many of a segment's last messages are kept for the HTML report, and how much of each.
 const MESSAGES_MAX: usize = 1000;
 const MESSAGE_BYTES_MAX: usize = 400;
 /// How much of an input or an effect is shown with a difference.
 const SHOWN_BYTES_MAX: usize = 4000;
 
-/// What to do with a segment.
+/// The options for replaying a segment.
 #[derive(Clone, Copy, Debug)]
 pub struct Order<'a> {
-    /// Ends the replay at this moment, and describes the state.
+    /// Stops the replay at the query's time, and describes the state.
     pub query: Option<&'a Query>,
-    /// The time of which messages are kept for the page.
+    /// The time range whose messages are kept for the HTML report.
     pub shown: Option<(i64, i64)>,
 }
 
-/// A step that did not go as it should.
+/// A step that differed from the recording, or panicked.
 #[derive(Debug)]
 pub struct Finding {
     pub at: i64,
@@ -51,7 +51,7 @@ pub struct Decided {
     pub part: Option<Part>,
 }
 
-/// The beginning of the debug form of a value. The rest is not even formatted.
+/// The beginning of a value's `Debug` output. The rest is never formatted, which saves time.
 fn shown(value: &dyn Debug, bytes_max: usize) -> String {
     struct Limited(String, usize);
     impl Write for Limited {
@@ -120,7 +120,7 @@ pub fn decide<M: Replayed>(segment: &Segment, order: Order<'_>) -> Result<Decide
 }
 
 impl<M: Replayed> Replay<'_, M> {
-    /// Returns whether to go on.
+    /// Replays these steps. Returns whether the replay should continue.
     fn steps(&mut self, steps: &mut Unpacker) -> Result<bool, Unreadable> {
         while !steps.is_empty() {
             let (now, input): (Now, M::Input) = steps.unpack()?;
@@ -204,7 +204,7 @@ impl<M: Replayed> Replay<'_, M> {
             .count();
         let count = recorded.len();
         self.decided.effects += same as u64;
-        // After an effect that ends the node, the others are not recorded.
+        // Effects after one that stops the node are not recorded.
         if same == count && (effects.len() == count || ending != Ending::Whole) {
             let what = match ending {
                 Ending::Panicked => "the node panicked, and the replay does not: see its log",

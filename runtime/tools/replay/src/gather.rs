@@ -32,7 +32,7 @@ pub struct Flags {
     #[arg(long, value_name = "HOST:PORT")]
     scheduler: Vec<String>,
     /// Gather from this directory of segments, for a node that is down. May be repeated. Masters
-    /// are then asked only with --master or --context.
+    /// are then queried only with --master or --context.
     #[arg(long = "folder", visible_alias = "dir", value_name = "DIR")]
     directory: Vec<PathBuf>,
     #[command(flatten)]
@@ -57,7 +57,7 @@ impl Source {
             Source::Directory(path) => list(path).map_err(|error| error.to_string()),
             Source::Server(expect, address) => {
                 let listed = serde_json::from_slice(&get(expect, address, ROUTE).await?);
-                listed.map_err(|_| String::from("its answer is no list of segments"))
+                listed.map_err(|_| String::from("its response is not a list of segments"))
             }
         }
     }
@@ -88,7 +88,7 @@ async fn get(expect: &Expect, address: &str, path: &str) -> Result<Vec<u8>, Stri
             "it has no recording: see its --recording_size",
         )),
         404 => Err(String::from("a segment was dropped meanwhile")),
-        status => Err(format!("it answers {status}: {}", answer.excerpt())),
+        status => Err(format!("it returned {status}: {}", answer.excerpt())),
     }
 }
 
@@ -103,7 +103,7 @@ impl Flags {
                 addresses.insert(found.unwrap_or_else(|_| given.clone()));
             }
         }
-        // Without a leader there is no list, and then the given masters are all that is known.
+        // Without a leader, no list of masters is available, so only the given masters are used.
         for address in addresses.clone() {
             let listed = get(&Expect::Master, &address, "/masters").await;
             let listed = serde_json::from_slice::<serde_json::Value>(&listed.unwrap_or_default());
@@ -141,7 +141,7 @@ impl Flags {
 /// The file that is being written.
 struct Gathered {
     file: tempfile::NamedTempFile,
-    /// One master may be reached by two addresses.
+    /// The segment headers seen so far, to skip duplicates: one master can have two addresses.
     headers: BTreeSet<Vec<u8>>,
     problems: Vec<String>,
 }
@@ -200,7 +200,7 @@ impl Gathered {
                     _ => {
                         self.write(&pending[..whole])?;
                         if has_header {
-                            // A reader of the file must see this too.
+                            // Record the damage in the file too, so that its readers see it.
                             self.write(&format::frame(format::END, b"the segment is damaged"))?;
                         }
                         let number = segment.number;
@@ -235,7 +235,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     let masters = asks.then(|| reach.masters(Access::Read)).transpose()?;
     let beside = flags.file.parent().unwrap_or(Path::new("."));
     let mut gathered = Gathered {
-        // Only its owner can read it.
+        // A temporary file is readable only by its owner.
         file: tempfile::NamedTempFile::new_in(beside).map_err(failed)?,
         headers: BTreeSet::new(),
         problems: Vec::new(),

@@ -1,4 +1,4 @@
-//! Reads the stable part of recordings, which every release can do.
+//! Reads the stable part of recordings, which every release can parse.
 
 use crate::utc;
 use std::fs::File;
@@ -8,7 +8,8 @@ use tepui_core::words::counted;
 use tepui_recorder::format::{self, Header, Next, Stretch, read_frame};
 use tepui_recorder::{Listed, list};
 
-/// The most lines and the most points of gauges that are kept. The oldest segments lose theirs.
+/// The most log lines and gauge points that are kept. Those of the oldest segments are dropped
+/// first.
 const LINES_MAX: usize = 300_000;
 
 /// One segment of a recording.
@@ -19,9 +20,9 @@ pub struct Segment {
     /// Where the frame after the header begins.
     offset: u64,
     pub has_state: bool,
-    /// All of its stretches as one.
+    /// All stretches of the segment, merged into one.
     pub all: Stretch,
-    /// `None` if the process was killed, or still ran.
+    /// Why the segment ended; `None` if the process was killed, or was still running.
     pub end: Option<String>,
 }
 
@@ -38,7 +39,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Why inputs are missing after it, although the node went on.
+    /// Why inputs are missing after this segment, although the node kept running.
     pub fn gap(&self) -> Option<&str> {
         let is_gap = |why: &&str| ![format::CONTINUED, format::STOPPED].contains(why);
         self.end.as_deref().filter(is_gap)
@@ -57,14 +58,14 @@ impl Segment {
 #[derive(Debug, Default)]
 pub struct Incident {
     pub segments: Vec<Segment>,
-    /// What a reader should know about the files.
+    /// Notes for the user about the files.
     pub notes: Vec<String>,
     lines: usize,
 }
 
 impl Incident {
     /// Reads a file, or all segments in a directory.
-    pub fn read(path: &Path) -> Result<Incident, String> {
+    pub(crate) fn read(path: &Path) -> Result<Incident, String> {
         let mut incident = Incident::default();
         let mut files = vec![path.to_owned()];
         if let Ok(segments) = list(path) {
@@ -78,7 +79,7 @@ impl Incident {
         if incident.segments.is_empty() {
             let path = path.display();
             return Err(format!(
-                "{path} has no recording: make one with `tepui sim gather`"
+                "{path} has no recording: create one with `tepui sim gather`"
             ));
         }
         // The sort is stable, and a node's segments are in their order even if its clock jumped.
@@ -92,7 +93,9 @@ impl Incident {
     fn add(&mut self, path: &Path) -> io::Result<()> {
         // A pipe cannot be read twice, and a device may never end.
         if !path.metadata()?.is_file() {
-            return Err(io::Error::other("it is no regular file: copy it into one"));
+            return Err(io::Error::other(
+                "it is not a regular file: copy it into one",
+            ));
         }
         let mut file = BufReader::new(File::open(path)?);
         let mut offset = 0;
@@ -105,14 +108,14 @@ impl Incident {
                 Next::Cut => {
                     let path = path.display();
                     self.notes
-                        .push(format!("{path} is cut after {offset} bytes."));
+                        .push(format!("{path} is truncated after {offset} bytes."));
                     return Ok(());
                 }
                 Next::Damaged => false,
             };
             match offset {
                 _ if is_valid => offset += size,
-                0 => return Err(io::Error::other("it is no flight recording of tepui")),
+                0 => return Err(io::Error::other("it is not a flight recording of tepui")),
                 _ => {
                     return Err(io::Error::other(format!(
                         "it is damaged after {offset} bytes. Copy it again, or replay what is \
@@ -158,7 +161,7 @@ impl Incident {
                 all.gauges.extend(more.gauges);
                 self.thin_out();
             }
-            // Steps are read by the replay, and other kinds by later releases.
+            // The replay reads the steps. Other kinds of frames are for later releases.
             _ => {}
         }
         true
@@ -191,7 +194,7 @@ impl Incident {
         (from.unwrap_or(0), until.unwrap_or(0))
     }
 
-    /// What is in it, line by line.
+    /// A summary of the recording, as lines of output.
     pub fn contents(&self) -> Vec<String> {
         let mut lines = Vec::new();
         for segments in self.nodes() {

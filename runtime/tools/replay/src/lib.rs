@@ -1,5 +1,5 @@
-//! `tepui sim gather` and `tepui sim replay`: the flight recordings of a real cluster in one file,
-//! and its decisions made again.
+//! `tepui sim gather` collects the flight recordings of a real cluster in one file, and `tepui sim
+//! replay` re-executes their decisions.
 
 mod copy;
 mod decide;
@@ -28,7 +28,7 @@ struct Arguments {
 enum Command {
     /// Collect the flight recordings of a real cluster in one file.
     Gather(gather::Flags),
-    /// Make the decisions of a flight recording again, and show what happened.
+    /// Replay the decisions of a flight recording, and show what happened.
     Replay(replay::Flags),
 }
 

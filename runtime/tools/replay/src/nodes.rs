@@ -20,16 +20,16 @@ use tepui_node::driver::Driven;
 use tepui_recorder::Recorded;
 use tepui_recorder::unpack::Unreadable;
 
-/// What to tell about the state.
+/// Which parts of the state to describe.
 #[derive(Debug)]
 pub struct Query {
-    /// The moment.
+    /// The time of the state to describe.
     pub at: i64,
-    /// What a task of each framework needs.
+    /// The resources of a hypothetical task, to explain why it would wait in each framework.
     pub wanted: Option<Wanted>,
     /// Lists the tasks whose ids contain this.
     pub task: Option<String>,
-    /// Whether a copy of the cluster is saved.
+    /// Whether a snapshot of the cluster is saved.
     pub saves: bool,
 }
 
@@ -46,18 +46,18 @@ pub trait Replayed:
     /// Connects an unpacked state to the tape.
     fn prepare(&mut self) {}
 
-    /// Whether the input is too frequent for the page.
+    /// Whether the input is too frequent to list in the HTML report.
     fn is_routine(input: &Self::Input) -> bool;
 
-    /// Collects what the page shows of a step. `self` is the state after that step.
+    /// Collects what the HTML report shows of a step. `self` is the state after that step.
     fn observe(&self, _at: i64, _effects: &[Self::Effect], _into: &mut Observed) {}
 
-    /// What the node contributes to a copy of the cluster, if it leads.
+    /// What the node contributes to a snapshot of the cluster, if it is the leader.
     fn part(&self) -> Option<Part> {
         None
     }
 
-    /// The state, and why something waits.
+    /// Describes the state, and explains why work is waiting.
     fn describe(&self, now: Now, query: &Query) -> Vec<String>;
 }
 

@@ -11,18 +11,18 @@ use tepui_services::{
     ActionKind, Deployment, Event, FailedDeployment, Outcome, PathId, Services, Task,
 };
 
-/// The most happenings and the most counts that are kept.
+/// The most events and the most counts that are kept.
 const KEPT_MAX: usize = 200_000;
-/// The shortest time between two counts of the instances that serve.
+/// The shortest interval between two counts of ready instances.
 const COUNT_EVERY_MS: i64 = 200;
 /// A count visits every task, so it is rarer in a large cluster.
 const TASKS_PER_MS: usize = 10;
 
-/// Times are milliseconds since 1970.
+/// The events and counts of a replay. Times are milliseconds since 1970.
 #[derive(Debug, Default)]
 pub struct Observed {
     pub happenings: Vec<(i64, Happening)>,
-    /// An app, and how many of its instances serve from then on.
+    /// A time, an app, and its number of ready instances from then on.
     pub serving: Vec<(i64, PathId, u64)>,
     /// Whether something was left out, because there was too much.
     pub is_cut: bool,
@@ -183,7 +183,7 @@ fn failed_deployments(
     apps.filter_map(move |app| services?.app(&app.id)?.failed_deployment)
 }
 
-/// Such as `The rollback of /shop`.
+/// The name of a deployment, such as `The rollback of /shop`.
 fn name(services: Option<&Services>, deployment: &Deployment) -> String {
     let undoes = |one: Arc<FailedDeployment>| {
         matches!(one.outcome, Outcome::Reverted(_))

@@ -1,4 +1,5 @@
-//! Adds to the story of an incident what happened to its apps, and what the recording cannot tell.
+//! Adds an overview to the report of an incident: what happened to its apps, and what the recording
+//! lacks.
 
 use crate::incident::{Incident, Segment};
 use crate::observe::Observed;
@@ -14,8 +15,8 @@ const MASTER: &str = "master";
 const SERVICE: &str = "service";
 const CRON: &str = "cron";
 
-/// `shown` is the time of the page. `why_partial` ends the sentence "Only a part was replayed,
-/// because".
+/// Adds the overview. `shown` is the time range of the report. `why_partial` completes the sentence
+/// "Only a part of the recording was replayed, because".
 pub fn add(
     story: &mut Story,
     incident: &Incident,
@@ -37,14 +38,14 @@ pub fn add(
     let mut missing = Vec::new();
     if of_masters.is_empty() {
         missing
-            .push("No leading master is in this recording, so the page lacks lost hosts.".into());
+            .push("No leading master is in this recording, so the report lacks lost hosts.".into());
     }
     if of_services.is_empty() {
         missing.push(WITHOUT_SERVICES.into());
     }
     if let Some(why) = why_partial {
         missing.push(format!(
-            "Only a part of the recording was replayed, because {why}. So the page may lack \
+            "Only a part of the recording was replayed, because {why}. So the report may lack \
              deployments, failures and lost hosts."
         ));
     }
@@ -85,11 +86,11 @@ pub fn add(
     story.overview = Some(Overview::new(&all, missing, &in_utc));
 }
 
-const WITHOUT_SERVICES: &str = "No leader of `tepui service` is in this recording, so the page \
+const WITHOUT_SERVICES: &str = "No leader of `tepui service` is in this recording, so the report \
     lacks deployments, rollbacks, the curves of apps, and why tasks failed. Start its instances \
     with --recording_size, and gather with --scheduler.";
 
-const WITHOUT_CRON: &str = "No leader of `tepui cron` is in this recording, so the page lacks \
+const WITHOUT_CRON: &str = "No leader of `tepui cron` is in this recording, so the report lacks \
     failed and missed runs of jobs.";
 
 fn leaderships(story: &Story) -> impl Iterator<Item = &Band> {
@@ -100,7 +101,8 @@ fn elections(story: &Story, nodes: &[&[Segment]], start: i64) -> Vec<(u64, Happe
     let mut all = Vec::new();
     for band in leaderships(story) {
         let segments = nodes[band.nodes[0]];
-        // A node that leads when its recording begins, or continues after a gap, has led before.
+        // A node that is the leader at the start of its recording, or after a gap, was elected
+        // earlier.
         let after_gaps = segments.windows(2).filter(|pair| pair[0].gap().is_some());
         let mut beginnings = after_gaps.map(|pair| &pair[1]).chain([&segments[0]]);
         if beginnings.any(|one| since(start, one.header.at) == band.from) {

@@ -1,4 +1,4 @@
-//! The story of an incident. It needs only the stable part of the recordings.
+//! Builds the timeline of an incident from the stable part of the recordings.
 
 use crate::incident::{Incident, Segment};
 use crate::utc;

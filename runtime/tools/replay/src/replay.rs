@@ -19,7 +19,7 @@ use tepui_scenario::units::parse_duration;
 const EXIT_DIFFERENT: u8 = 1;
 const EXIT_OTHER_BUILD: u8 = 3;
 
-/// The most inputs that are kept for the page.
+/// The most inputs that are kept for the HTML report.
 const MESSAGES_MAX: usize = 50_000;
 
 #[derive(Debug, Args)]
@@ -30,20 +30,20 @@ const MESSAGES_MAX: usize = 50_000;
 pub struct Flags {
     /// A file from `tepui sim gather`, or a node's directory of segments, or one segment.
     file: PathBuf,
-    /// Write a page with the picture of the incident to this file.
+    /// Write an HTML report with a timeline of the incident to this file.
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
-    /// With --html: where the page begins, in the forms of --at.
+    /// With --html: the start time of the report, in any format of --at.
     #[arg(long, value_name = "TIME", requires = "html")]
     from: Option<String>,
-    /// With --html: where the page ends.
+    /// With --html: the end time of the report.
     #[arg(long, value_name = "TIME", requires = "html")]
     until: Option<String>,
     /// With --html: draw this app first, and list only its messages. May be repeated.
     #[arg(long, value_name = "ID", requires = "html")]
     app: Vec<String>,
-    /// Show the state and why frameworks wait: at a time such as 2026-03-01T02:30:00Z, at a time of
-    /// the page such as 90s, or at the `end`.
+    /// Show the state, and why frameworks wait, at a time: a timestamp such as
+    /// 2026-03-01T02:30:00Z, an offset in the report such as 90s, or `end`.
     #[arg(long, value_name = "TIME")]
     at: Option<String>,
     /// With --at: explain why a task with these resources waits, such as 'cpus:4;mem:8192'.
@@ -52,7 +52,7 @@ pub struct Flags {
     /// With --at: list the tasks whose ids contain this text.
     #[arg(long, value_name = "TEXT", requires = "at")]
     task: Option<String>,
-    /// With --at: save a copy of the cluster at that moment, for `tepui rehearse --from`.
+    /// With --at: save a snapshot of the cluster at that time, for `tepui rehearse --from`.
     #[arg(long, value_name = "COPY", requires = "at")]
     save: Option<PathBuf>,
     /// Only this node, such as master-2. May be repeated.
@@ -92,7 +92,7 @@ impl Flags {
     }
 }
 
-/// The moment that a flag names, if it is given.
+/// Parses the time in a flag, if the flag is given.
 fn moment(flag: &str, text: Option<&String>, span: (i64, i64)) -> Result<Option<i64>, Failure> {
     let Some(text) = text else { return Ok(None) };
     let (from, until) = span;
@@ -118,7 +118,8 @@ fn moment(flag: &str, text: Option<&String>, span: (i64, i64)) -> Result<Option<
 struct Total {
     inputs: u64,
     effects: u64,
-    /// Differences and repeated panics: whether it is a difference, and its node.
+    /// The differences and reproduced panics. The flag is true for a difference; the string is the
+    /// node.
     findings: Vec<(bool, String, Finding)>,
     /// Builds whose segments this one cannot replay.
     builds: Vec<String>,
@@ -246,7 +247,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     Ok(code.into())
 }
 
-/// The content of the page, which shows the time from `shown.0` to `shown.1`.
+/// The content of the HTML report, which covers the time from `shown.0` to `shown.1`.
 fn story(flags: &Flags, incident: &Incident, total: Total, shown: (i64, i64)) -> Story {
     let (answer, code) = total.answer();
     let mut story = page::story(incident, total.messages);
@@ -296,7 +297,7 @@ fn state_at(at: i64, segments: &[&Segment], order: Order<'_>, total: &mut Total)
         return Vec::new();
     };
     let node = &first.header.node;
-    // A state has no time of its own, so a segment without inputs cannot be asked.
+    // A state has no timestamp of its own, so a segment without inputs cannot be queried.
     let has_begun = |one: &&&Segment| one.header.at <= at && one.all.inputs > 0;
     let Some(segment) = segments.iter().rfind(has_begun) else {
         return vec![format!(
@@ -305,7 +306,7 @@ fn state_at(at: i64, segments: &[&Segment], order: Order<'_>, total: &mut Total)
         )];
     };
     let heading = match segment.all.until {
-        // The process may have ended, so this need not be its state at that moment.
+        // The process may have exited, so its state at the requested time may differ.
         until if until < at => format!("{node}, after its last input at {}", utc(until)),
         _ => node.clone(),
     };

@@ -1,4 +1,5 @@
-//! Joins the simulated world, the real port and the scheduler's process, and sets the pace.
+//! Connects the simulated cluster, the real port and the scheduler's process, and paces simulated
+//! time.
 
 use crate::links::Links;
 use crate::port::Port;
@@ -24,14 +25,14 @@ use tepui_sim::world::{Death, World};
 const SLICE: Duration = Duration::from_millis(2);
 const SLICE_MAX: Duration = Duration::from_millis(20);
 
-/// A simulation that is further behind does not catch up. Otherwise the scheduler would get less
-/// time than `--speed` promises.
+/// A simulation that lags by more than this does not catch up. Otherwise the scheduler would get
+/// less time than `--speed` specifies.
 const LAG_MAX: Duration = Duration::from_millis(5);
 
 /// How often signals and the scheduler's process are checked while simulated time stands still.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// A process that has failed is started again after this simulated time, as by a supervisor.
+/// A failed process is restarted after this much simulated time, as a supervisor would do.
 const RESTART_AFTER: Duration = Duration::from_secs(1);
 
 const EXIT_INTERRUPTED: u8 = 130;
@@ -56,12 +57,14 @@ pub(crate) struct Bridge {
     node: NodeIndex,
     links: Links,
     phase: Phase,
-    /// The start of the node that the process and the links belong to. `None` while it is dead.
+    /// The incarnation of the node that the process and the links belong to. `None` while the node
+    /// is down.
     life: Option<u32>,
     restart_at: Option<SimTime>,
     /// When the next exchange is due.
     due: Instant,
-    /// The starts and the running processes of all tasks when the scheduler's were last counted.
+    /// The number of task starts and of running processes when the scheduler's tasks were last
+    /// counted.
     counted: Option<(u64, usize)>,
     lines_shown: usize,
 }
@@ -99,21 +102,22 @@ impl Bridge {
         }
     }
 
-    /// Ends the simulator without a verdict, which would be about half a run.
+    /// Exits without a verdict, because the run is incomplete.
     fn abort(&mut self, code: u8, why: &str) -> ! {
         self.program = None;
         report(why);
         std::process::exit(code.into())
     }
 
-    /// Does to the real process what the scenario has done to its node, and the reverse.
+    /// Applies the scenario's faults on the node to the real process, and the process's exit to the
+    /// node.
     fn follow_node(&mut self, world: &mut World) {
         if let Some(status) = self.program.as_mut().and_then(Program::exit_status) {
             if self.phase == Phase::Listening {
-                let why = format!("the scheduler ended before it subscribed, with {status}");
+                let why = format!("the scheduler exited before it subscribed, with {status}");
                 self.abort(EXIT_BAD, &why);
             }
-            let text = format!("its process ends with {status}");
+            let text = format!("its process exits with {status}");
             if status.success() {
                 world.leave(self.node, &text);
             } else {
@@ -199,7 +203,7 @@ impl Bridge {
                     (self.phase, has_called) = (Phase::Running, true);
                 }
                 Event::Input(Input::Disconnected { peer }) => self.links.on_closed(world, peer),
-                // Without a leader the function is dropped, and its handler answers with 503.
+                // Without a leader, the function is dropped, and its handler returns 503.
                 Event::Inspect(read) => _ = leader(world).map(read),
                 other => unreachable!("the handlers of an insecure cluster send no such {other:?}"),
             }
@@ -207,21 +211,21 @@ impl Bridge {
         has_called
     }
 
-    /// Keeps simulated time still while the scheduler is expected to act, within `--patience`.
+    /// Pauses simulated time while the scheduler is expected to act, for at most `--timeout`.
     fn wait_for_scheduler(&mut self, world: &mut World) {
         let since = Instant::now();
         while world.node(self.node).is_up()
             && let Some(awaited) = self.links.awaited(leader(world).is_some())
         {
-            let patience = match self.phase {
-                Phase::Running => self.pacing.patience,
+            let timeout = match self.phase {
+                Phase::Running => self.pacing.timeout,
                 _ => Duration::MAX,
             };
-            if patience.is_zero() {
+            if timeout.is_zero() {
                 return self.links.stop_awaiting();
             }
-            let Some(left) = patience.checked_sub(since.elapsed()) else {
-                let text = format!("did not {awaited} within {}", show_duration(patience));
+            let Some(left) = timeout.checked_sub(since.elapsed()) else {
+                let text = format!("did not {awaited} within {}", show_duration(timeout));
                 world.observer.note(world.now, self.node, &text);
                 return self.links.stop_awaiting();
             };
@@ -255,7 +259,7 @@ impl Pacer for Bridge {
         let clock = Clock::new(SimTime::ZERO, 0, 0);
         self.node = world.add_node(&self.demands.name, Role::Framework, Spec::Outside, clock);
         self.links = Links::new(self.node);
-        // With an entry here, the timeline shows the ends of the scheduler's tasks.
+        // This entry makes the timeline show when the scheduler's tasks finish.
         let promises = OwnPromises {
             running: |_| Ok(()),
             started: |_, _| Ok(()),
@@ -322,7 +326,7 @@ impl Pacer for Bridge {
         ] {
             if let Some(demanded) = demanded.filter(|demanded| *demanded != found) {
                 return Some(format!(
-                    "{name}: {found} of its tasks {what}, the scenario demands {demanded}"
+                    "{name}: {found} of its tasks {what}, but the scenario requires {demanded}"
                 ));
             }
         }

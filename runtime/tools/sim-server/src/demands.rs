@@ -1,4 +1,5 @@
-//! Takes the outside scheduler out of a scenario, and refuses what cannot be done to it.
+//! Extracts the external scheduler from a scenario, and rejects faults that cannot be applied to
+//! it.
 
 use tepui_sim::scenario::{Kind, Outside, Role, Scenario, Target, Workload};
 
@@ -13,7 +14,7 @@ const OF_PROCESSES: [&str; 7] = [
     "start",
 ];
 
-/// Faults that only concern its connections, or that only look at which nodes there are.
+/// Faults that affect only the scheduler's connections, or that depend only on which nodes exist.
 const OF_NETWORKS: [&str; 13] = [
     "clog",
     "delay",
@@ -33,7 +34,8 @@ const OF_NETWORKS: [&str; 13] = [
 /// Random faults that draw a framework unless they have `of`.
 const OF_FRAMEWORKS: [&str; 4] = ["crash_scheduler", "forget", "scale", "teardown"];
 
-/// Removes the entry `outside` from the workload and returns it, or one without demands.
+/// Removes the entry `outside` from the workload and returns it. If there is none, returns an entry
+/// without requirements.
 pub(crate) fn take(scenario: &mut Scenario, has_command: bool) -> Result<Outside, String> {
     if scenario.cluster.kind == Kind::Log {
         return Err("cluster: a cluster of kind log has no scheduler API".into());

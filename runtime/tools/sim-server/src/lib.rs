@@ -30,7 +30,7 @@ use tepui_sim::units::{parse_duration, show_duration};
 
 const EXIT_BAD: u8 = 2;
 
-/// Answer the scheduler API on a real port, from a simulated cluster with a scenario's faults.
+/// Serve the scheduler API on a real port, from a simulated cluster with a scenario's faults.
 #[derive(Debug, Parser)]
 #[command(
     name = "tepui sim serve",
@@ -39,7 +39,7 @@ const EXIT_BAD: u8 = 2;
                   do not run. The exit status is that of `tepui sim run`."
 )]
 struct Arguments {
-    /// The scenario. Its workload `outside` names the scheduler, and says what is demanded of it.
+    /// The scenario. Its workload `outside` names the scheduler, and lists the requirements for it.
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// The address to listen on. The port has no authentication.
@@ -63,13 +63,13 @@ struct Pacing {
     #[arg(long, value_name = "N", default_value_t = 1,
           value_parser = value_parser!(u32).range(1..=1000))]
     speed: u32,
-    /// How long simulated time stands still for the scheduler to answer an offer, to acknowledge an
-    /// update, or to subscribe again.
+    /// How long simulated time is paused for the scheduler to respond to an offer, acknowledge an
+    /// update, or resubscribe.
     #[arg(long = "patience", visible_alias = "timeout", value_name = "TIME", default_value = "0s",
           value_parser = parse_duration)]
-    patience: Duration,
-    /// Starts the scheduler, so that faults can kill and pause it. It finds the address in
-    /// TEPUI_MASTER, and in place of {master} in its arguments.
+    timeout: Duration,
+    /// The command that starts the scheduler, so that faults can kill and pause it. The address is
+    /// passed in TEPUI_MASTER, and replaces {master} in the arguments.
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<String>,
 }
@@ -77,8 +77,8 @@ struct Pacing {
 /// The flags as a shell reads them, each with a space before it.
 impl fmt::Display for Pacing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let patience = show_duration(self.patience);
-        write!(f, " --speed {} --patience {patience}", self.speed)?;
+        let timeout = show_duration(self.timeout);
+        write!(f, " --speed {} --patience {timeout}", self.speed)?;
         if !self.command.is_empty() {
             f.write_str(" --")?;
         }

@@ -28,12 +28,13 @@ struct Link {
     teardown: Option<CallId>,
     /// Whether the master will close the stream in an orderly way.
     is_ending: bool,
-    /// What the scheduler has not answered yet.
+    /// The offers that the scheduler has not yet accepted or declined.
     offers: BTreeSet<OfferId>,
     updates: BTreeSet<UpdateId>,
 }
 
-/// The subscriptions. One number names each: it is inbound at the port, and outbound in the world.
+/// The subscriptions. Each has one number, which identifies both its inbound connection at the port
+/// and its outbound connection in the simulation.
 #[derive(Debug)]
 pub(crate) struct Links {
     node: NodeIndex,
@@ -42,7 +43,7 @@ pub(crate) struct Links {
     ended: BTreeSet<TaskId>,
     /// The last state that the scheduler has received for each task, if that state is a transition.
     changing: BTreeMap<(FrameworkId, TaskId), TaskState>,
-    /// Whether the scheduler is no longer awaited to subscribe.
+    /// Whether the simulator has stopped waiting for the scheduler to subscribe.
     is_absent: bool,
     /// Every id that the scheduler has had. It gets a new one if it forgets its old one.
     pub frameworks: BTreeSet<FrameworkId>,
@@ -82,8 +83,8 @@ impl Links {
         self.open.values().flat_map(|link| &link.framework)
     }
 
-    /// A task that the scheduler still takes to be on its way. The simulator's own comparison
-    /// ignores these states, because Tepui's driver always acknowledges and reconciles.
+    /// A task that the scheduler still considers to be in a transitional state. The simulator's own
+    /// comparison ignores these states, because Tepui's driver always acknowledges and reconciles.
     pub(crate) fn outdated(&self, world: &World) -> Option<(&TaskId, TaskState)> {
         let framework = self.subscribed().next()?;
         let running: BTreeSet<_> = world.observer.tasks.running_of(framework).collect();
@@ -108,7 +109,7 @@ impl Links {
         }
     }
 
-    /// Stops waiting for all that the scheduler has left undone so far.
+    /// Stops waiting for the scheduler's outstanding responses.
     pub(crate) fn stop_awaiting(&mut self) {
         self.is_absent = self.open.is_empty();
         for link in self.open.values_mut() {
@@ -161,8 +162,10 @@ impl Links {
 
     fn subscribe(&mut self, world: &mut World, port: &Port, number: u64, call: ToMaster) {
         self.is_absent = false;
-        let is_alive = world.node(self.node).process != Process::Down;
-        let Some((leader, _)) = world.observer.leading.filter(|_| is_alive) else {
+        if world.node(self.node).process == Process::Down {
+            return refuse(port, number, call.id, NO_LEADER);
+        }
+        let Some((leader, _)) = world.observer.leading else {
             return refuse(port, number, call.id, NO_LEADER);
         };
         if self.open.len() == LINKS_MAX {
@@ -222,7 +225,7 @@ impl Links {
         let Some(link) = self.open.remove(&number) else {
             return;
         };
-        // A newer subscription must not break with an older one.
+        // The end of an older subscription must not break a newer one.
         if link.framework.is_some() && !link.is_ending && self.open.is_empty() {
             return port.break_connections();
         }
@@ -288,8 +291,8 @@ impl Links {
         port.streams.send(Peer::Inbound(number), message);
     }
 
-    /// Whether the checkers must see a message. Unlike Tepui's driver, a scheduler may ask about a
-    /// task whose end it has received. A master may then answer that the task is unknown.
+    /// Whether the checkers must see a message. Unlike Tepui's driver, a scheduler may reconcile a
+    /// task whose terminal state it has received. A master may then report the task as unknown.
     fn is_news(&mut self, message: &ToScheduler) -> bool {
         let ToScheduler::Event(Event::Update { status }) = message else {
             return true;

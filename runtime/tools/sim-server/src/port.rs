@@ -42,7 +42,7 @@ const BATCH_MAX: usize = 64;
 
 const ONLY_HTTP: &str = "this is `tepui sim serve`, which answers only the HTTP scheduler API";
 
-/// The simulated cluster has no principals, so every caller has all rights.
+/// The simulated cluster has no principals, so every caller has all permissions.
 #[derive(Debug)]
 struct NoPrincipals;
 
@@ -61,9 +61,9 @@ pub(crate) struct Port {
     pub address: SocketAddr,
     pub streams: Streams,
     leader: Leader,
-    /// Whether requests reach a master. Otherwise they are answered with 503.
+    /// Whether requests reach a master. Otherwise the port returns 503.
     is_open: Arc<AtomicBool>,
-    /// Each change closes all connections.
+    /// Each value sent on this channel closes all connections.
     breaks: watch::Sender<()>,
     requests: mpsc::Receiver<Event<MasterNode>>,
     runtime: Runtime,
@@ -130,11 +130,13 @@ impl Port {
         }
     }
 
-    /// Tells the handlers whether there is a master for them: the leader, or a former leader to
-    /// which a stream is still open.
+    /// Tells the handlers whether a master is available: the leader, or a previous leader that
+    /// still has an open stream.
     pub(crate) fn show(&self, leader: Option<&MasterNode>, has_stream: bool) {
         // The view must not change later: the handlers would redirect to simulated addresses.
-        if let Some(leader) = leader.filter(|_| self.leader.view() != LeaderView::ThisMaster) {
+        if let Some(leader) = leader
+            && self.leader.view() != LeaderView::ThisMaster
+        {
             self.leader.observe(leader);
         }
         let is_open = leader.is_some() || has_stream;
@@ -146,7 +148,7 @@ impl Port {
         self.breaks.send_replace(());
     }
 
-    /// Serves until a handler has something for a master, or until the time has come.
+    /// Serves the port until a handler has an event for a master, or until the deadline.
     pub(crate) fn receive(&mut self, until: Instant) -> Vec<Event<MasterNode>> {
         let mut batch = Vec::new();
         self.runtime.block_on(async {

@@ -6,10 +6,11 @@ use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, ExitStatus, Stdio};
 
-/// Kills the process group `$0` when standard input ends. A simulator that is killed cannot do so.
+/// A shell script that kills the process group `$0` when its standard input closes. This cleans up
+/// even if the simulator is killed.
 const GUARD: &str = r#"read -r _; kill -s KILL -- "-$0""#;
 
-/// A process with all that it has started. Dropping it kills them.
+/// A process and its descendants. Dropping this value kills them.
 #[derive(Debug)]
 pub(crate) struct Program {
     child: Child,
@@ -19,7 +20,7 @@ pub(crate) struct Program {
 }
 
 impl Program {
-    /// `command` must not be empty.
+    /// Starts the process. `command` must not be empty.
     pub(crate) fn start(command: &[String], master: SocketAddr) -> io::Result<Program> {
         let master = master.to_string();
         let arguments = command[1..].iter();
@@ -61,7 +62,7 @@ impl Program {
     }
 
     fn signal(&self, signal: Signal) {
-        // An error means that all processes of the group have ended.
+        // An error means that all processes of the group have already exited.
         let _ = kill_process_group(Pid::from_child(&self.child), signal);
     }
 }

@@ -99,7 +99,7 @@ impl Document {
     /// `hosts.xlsx#Name` a sheet of a workbook.
     ///
     /// # Errors
-    /// If the file cannot be read, is too large, or is no text.
+    /// If the file cannot be read, is too large, or is not text.
     pub fn read(path: &Path) -> Result<Document, PlanError> {
         let path = match path == Path::new("-") {
             true => Path::new("/dev/stdin"),
@@ -120,7 +120,7 @@ impl Document {
     /// Decodes the contents of a file.
     ///
     /// # Errors
-    /// If they are no text.
+    /// If they are not text.
     pub fn new(name: &str, bytes: Vec<u8>) -> Result<Document, PlanError> {
         let text = decode(name, bytes)?;
         let name = name.to_owned();

@@ -20,9 +20,9 @@ pub(crate) struct Inventory {
     bound: Vec<(Task, String, bool)>,
     /// The machines with GPUs of several models.
     mixed: Vec<String>,
-    /// The machines with more GPUs than count.
+    /// The machines with more GPUs than the planner supports.
     over_limit: Vec<String>,
-    /// Whether the tasks of an input without machines arrive, and are not refused.
+    /// Whether an input without machines is accepted. Its tasks then count as arrivals.
     pub(crate) may_lack_machines: bool,
 }
 
@@ -40,7 +40,7 @@ impl Inventory {
         match names {
             [] => {}
             [first, rest @ ..] if rest.iter().all(|one| one == first) => {
-                return self.models.bit(first);
+                return self.models.bit(first).map_err(|error| error.to_string());
             }
             _ => self.mixed.push(host.to_owned()),
         }
@@ -54,7 +54,7 @@ impl Inventory {
             has[Dimension::Gpu] = most;
             self.note_surplus_gpus(host);
         }
-        texts::capacity(&has)
+        texts::capacity(&has).map_err(|error| error.to_string())
     }
 
     pub(crate) fn note_surplus_gpus(&mut self, host: &str) {
@@ -71,14 +71,14 @@ impl Inventory {
         }
     }
 
-    /// Lets all tasks arrive, for a new cluster.
+    /// Turns all tasks into arrivals, for sizing a new cluster.
     fn unbind(&mut self) {
         for (task, _, pinned) in std::mem::take(&mut self.bound) {
             self.add(task, "", pinned);
         }
         let text = "the input has no machines, so all tasks arrive on a new cluster. Rules that \
                     select machines by their labels do not count.";
-        self.given.doubts.push(text.to_owned());
+        self.given.warnings.push(text.to_owned());
     }
 
     /// Makes the tasks of each machine fit into the GPUs that count.
@@ -92,7 +92,7 @@ impl Inventory {
         if !self.over_limit.is_empty() {
             let hosts = some_of(&Vec::from_iter(self.over_limit.iter().map(String::as_str)));
             let text = format!("of the GPUs of {hosts}, only {GPUS_MAX} on each machine count.");
-            self.given.doubts.push(text);
+            self.given.warnings.push(text);
         }
     }
 
@@ -105,12 +105,12 @@ impl Inventory {
         let mut given = self.given;
         let bound = self.bound;
         let count = given.snapshot.machines.len() + given.arrivals.len() + bound.len();
-        check_count(count, "machines and tasks").map_err(PlanError::Mismatch)?;
+        check_count(count, "machines and tasks")?;
         if !self.models.0.is_empty() {
             given.snapshot.models = self.models.0;
         }
         if !self.mixed.is_empty() {
-            given.doubts.push(format!(
+            given.warnings.push(format!(
                 "GPUs of several models are in {}. They count only for tasks that name no model.",
                 some_of(&Vec::from_iter(self.mixed.iter().map(String::as_str)))
             ));
@@ -138,15 +138,15 @@ impl Inventory {
                     "{text}. Add them with --nodes"
                 )));
             }
-            given.doubts.push(format!("left out {text}."));
+            given.warnings.push(format!("left out {text}."));
         }
         if !tasks.is_empty() {
-            // GPUs are assigned anew, because tasks of another input may be there already.
+            // Reassign all GPUs, because tasks from another input may already be on the machines.
             let before = std::mem::take(&mut given.snapshot.running);
             tasks.extend(before.iter().map(|one| (&one.task, one.machine)));
             pinned.extend(before.iter().map(|one| one.pinned));
             let machines = &mut given.snapshot.machines;
-            given.doubts.extend(enlarge(machines, &tasks));
+            given.warnings.extend(enlarge(machines, &tasks));
             let mut running = on_machines(machines, &tasks).map_err(|number| {
                 let task = &tasks[number].0.name;
                 let machine = &machines[tasks[number].1].name;
@@ -197,8 +197,8 @@ fn places(machines: &[Machine]) -> BTreeMap<&str, usize> {
     short.chain(hosts).chain(names).collect()
 }
 
-/// Gives each machine at least what its tasks ask for: they do run there. Returns a note if that is
-/// more than rounding explains.
+/// Enlarges each machine to at least the requests of its tasks, since they do run there. Returns a
+/// note if the difference is more than rounding explains.
 fn enlarge(machines: &mut [Machine], tasks: &[(&Task, usize)]) -> Option<String> {
     let mut asked = vec![(Amounts::default(), 0); machines.len()];
     for (task, machine) in tasks {

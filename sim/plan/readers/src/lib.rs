@@ -43,7 +43,7 @@ const READERS: &[Reader] = &[
     (kubernetes::recognises, kubernetes::read),
     (nomad::recognises, nomad::read),
     (slurm::recognises, slurm::read),
-    // Last, because its keys are common words.
+    // Marathon's reader comes last, because its keys are common words.
     (marathon::recognises, marathon::read),
 ];
 
@@ -57,7 +57,7 @@ pub struct Inputs<'a> {
     pub cluster: &'a [PathBuf],
     /// `--state`
     pub states: &'a [PathBuf],
-    /// `--from`, and how to ask that master.
+    /// `--from`, and the function that queries that master.
     pub master: Option<(&'a str, Ask<'a>)>,
     /// How lists are read.
     pub mapping: &'a Mapping,
@@ -99,7 +99,7 @@ impl Inputs<'_> {
                 {
                     Some(reader) => foreign[reader].push(document),
                     None if is_page(&document) => own[3].push(document),
-                    // Nomad's answer if nothing runs.
+                    // Nomad returns an empty list if nothing runs.
                     None if flag == 1 && document.text().trim() == "[]" => {}
                     None if flag < 2 => own[flag].push(unless_json(document)?),
                     None => own[flag].push(document),
@@ -139,8 +139,8 @@ impl Inputs<'_> {
         }
         if given.lacks_tasks && self.needs_tasks {
             let text = "resources are in use, but these pages do not list the tasks, and the \
-                        answer depends on them: save the master's /state and add it with \
-                        --state, or ask the master with --from";
+                     answer depends on them: save the master's /state and add it with --state, or \
+                     query the master with --from";
             return Err(PlanError::Mismatch(text.to_owned()));
         }
         Ok(given)
@@ -174,8 +174,8 @@ fn documents(paths: &[PathBuf]) -> Result<Vec<Document>, PlanError> {
 
 /// Refuses JSON that no reader has recognised, because a list's error would only name columns.
 fn unless_json(document: Document) -> Result<Document, PlanError> {
-    let text = "this JSON is no output of a master, kubectl, Nomad or Marathon with machines or \
-                tasks. Save a list of your own as CSV";
+    let text = "this JSON is not output of a master, kubectl, Nomad or Marathon with machines or \
+             tasks. Save a list of your own as CSV";
     match document.is_json() && document.json::<IgnoredAny>().is_ok() {
         true => Err(document.wrong(text)),
         false => Ok(document),
@@ -223,14 +223,14 @@ fn is_page(document: &Document) -> bool {
     document.is_json() && keys.split(' ').any(|key| document.has_key(key))
 }
 
-/// Reads saved answers of a master, or a copy that `tepui rehearse --save` has written.
+/// Reads saved responses of a master, or a snapshot from `tepui rehearse --save`.
 fn saved(documents: &[Document]) -> Result<Given, PlanError> {
     let mut pages = Pages::default();
     for document in documents {
         if document.has_key(file::VERSION_KEY) {
             match file::read(&document.json()?) {
                 Ok(export) => return input::read_export(export, &Snapshot::default()),
-                // Such a copy has the pages.
+                // A 0.2.0 snapshot contains the master's pages, which are read below.
                 Err(FileError::Described) => {}
                 Err(why) => return Err(PlanError::Mismatch(format!("{} {why}", document.name))),
             }

@@ -47,7 +47,7 @@ pub fn read_release(
     given: &mut Given,
 ) -> Result<Option<Vec<Wanted>>, PlanError> {
     if crate::nomad::recognises(document) {
-        return Err(document.wrong("a job of Nomad is no --release: add it with --tasks"));
+        return Err(document.wrong("a Nomad job cannot be a --release: add it with --tasks"));
     }
     if !recognises(document) {
         return Ok(None);
@@ -77,7 +77,7 @@ pub(crate) fn read(documents: &[Document], inventory: &mut Inventory) -> Result<
             // Each container of a pod is a task, so count the instances.
             let instance = parts.instance_id.to_owned();
             known.entry(id).or_default().insert(instance);
-            // Its rules are known now.
+            // The app's rules are known now, so they no longer count as unmodelled.
             inventory
                 .given
                 .unmodelled
@@ -229,14 +229,14 @@ impl App {
             accepted_roles,
             every_agent,
             disk_constraints,
-            // In `set_shape`.
+            // Handled in `set_shape`.
             cpus: _,
             mem: _,
             disk: _,
             gpus: _,
             pod: _,
             container: _,
-            // In `host_ports`.
+            // Handled in `host_ports`.
             network: _,
             ports: _,
             require_ports: _,

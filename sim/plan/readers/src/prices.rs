@@ -164,7 +164,7 @@ fn machine_type(
 ) -> Result<Option<MachineType>, String> {
     let [name, cpus, memory, price, gpus, model, _] = cells;
     let number = |text: &str| {
-        // A spreadsheet rewrites numbers, but not a text such as `1,952 GiB`.
+        // A spreadsheet reformats numbers, but not a string such as `1,952 GiB`.
         let (_, digits, unit) = split_unit(text);
         let is_decimal =
             has_decimal_comma(text) || has_commas && (unit.is_empty() || text == price);
@@ -193,7 +193,7 @@ fn machine_type(
     };
     let model = after.strip_prefix(['X', 'x']).map_or(model, str::trim);
     if capacity.gpus > 0 && !model.is_empty() {
-        capacity.model = models.bit(model)?;
+        capacity.model = models.bit(model).map_err(|error| error.to_string())?;
     }
     Ok(Some(MachineType {
         name: name.to_owned(),

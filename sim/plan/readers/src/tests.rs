@@ -94,7 +94,7 @@ fn licenses_and_nodes_with_several_models_are_named() {
     ])
     .unwrap();
     assert!(given.unmodelled.0.contains_key("the resource license/cad"));
-    assert!(given.doubts.concat().contains("several models are in g."));
+    assert!(given.warnings.concat().contains("several models are in g."));
 }
 
 #[test]
@@ -201,7 +201,7 @@ fn a_job_of_nomad_needs_what_its_scheduler_would_give_it() {
 
     nodes[1]["NodePool"] = json!("gpu");
     let mut given = read(&[&nodes.to_string()]).unwrap();
-    assert!(given.doubts.concat().contains("all node pools"));
+    assert!(given.warnings.concat().contains("all node pools"));
     let error = read_release(&document(&once), &mut given).unwrap_err();
     assert!(error.to_string().ends_with("add it with --tasks"));
 }

@@ -37,7 +37,10 @@ pub(crate) fn file_and_sheet(path: &Path) -> (&Path, Option<&str>) {
         let end = lower.find(".xlsx#").or(lower.find(".xlsm#"))? + ".xlsx".len();
         Some((Path::new(&text[..end]), Some(&text[end + 1..])))
     });
-    split.filter(|_| !path.exists()).unwrap_or((path, None))
+    match split {
+        Some(split) if !path.exists() => split,
+        _ => (path, None),
+    }
 }
 
 pub(crate) fn is_workbook(bytes: &[u8]) -> bool {
@@ -133,7 +136,8 @@ fn check_unpacked(bytes: &[u8]) -> Result<(), String> {
     Ok(())
 }
 
-/// What may still be stored. Shared texts and merged cells take more room here than in the file.
+/// The remaining limits for stored data. Shared strings and merged cells take more space here than
+/// in the file.
 struct Left {
     cells: usize,
     bytes: usize,

@@ -20,7 +20,7 @@ pub struct Budget {
     watch: Arc<Watch>,
 }
 
-/// What another thread sees of a search, and how it ends one.
+/// Lets another thread read the progress of a search, and stop it.
 #[derive(Debug, Default)]
 pub struct Watch {
     stop: AtomicBool,
@@ -42,7 +42,8 @@ impl Budget {
         self.limit.set(self.limit.get().or(Some(steps)));
     }
 
-    /// Counts steps, and says whether the search may go on. After the first no, it never may.
+    /// Counts steps, and returns whether the search may continue. Once it returns false, it always
+    /// does.
     #[must_use]
     pub fn spend(&self, steps: u64) -> bool {
         // Every call counts, so that a number of steps names exactly one call.
@@ -68,7 +69,7 @@ impl Budget {
         self.ended.get()
     }
 
-    /// Says what the search does, or its best answer so far with its bound.
+    /// Reports what the search is doing, or its best result so far with its bound.
     pub fn tell(&self, progress: impl Into<String>) {
         self.watch.tell(progress);
     }
@@ -91,7 +92,7 @@ impl Watch {
         *self.progress.lock().unwrap_or_else(PoisonError::into_inner) = progress.into();
     }
 
-    /// What the search told last.
+    /// The last progress message of the search.
     #[must_use]
     pub fn progress(&self) -> String {
         let progress = self.progress.lock();

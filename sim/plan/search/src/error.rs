@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::Path;
+use tepui_core::placement::Dimension;
 use thiserror::Error;
 
 /// The reason why the planner cannot answer.
@@ -31,6 +32,9 @@ pub enum PlanError {
     /// The requested placement policy does not exist.
     #[error(transparent)]
     Policy(#[from] tepui_core::placement::UnknownPolicy),
+    /// A value is invalid, and has no line in a file.
+    #[error(transparent)]
+    Value(#[from] InvalidValue),
 }
 
 impl PlanError {
@@ -42,4 +46,87 @@ impl PlanError {
             source,
         }
     }
+}
+
+/// Why a single value of the input is invalid. Callers add its file and line.
+#[derive(Debug, Error)]
+pub enum InvalidValue {
+    /// Resources or a role cannot be parsed.
+    #[error(transparent)]
+    Syntax(Box<dyn std::error::Error + Send + Sync>),
+    /// The planner does not support the resource with this name.
+    #[error("the resource '{0}' is not supported: use cpus, mem, disk, ports or gpus")]
+    UnknownResource(String),
+    /// An amount is too large.
+    #[error("{resource} must be at most {}", .resource.shown(*.max))]
+    TooLarge {
+        /// The resource.
+        resource: Dimension,
+        /// The largest allowed amount.
+        max: i64,
+    },
+    /// A machine has too many GPUs, or a fraction of one.
+    #[error("a machine has up to {max} whole GPUs, not {}", Dimension::Gpu.shown(*.milli))]
+    Gpus {
+        /// The machine's GPUs, in thousandths.
+        milli: i64,
+        /// The largest allowed number of GPUs.
+        max: usize,
+    },
+    /// More of a resource is reserved than the machine has.
+    #[error(
+        "{} {resource} are reserved, but there are only {}",
+        .resource.shown(*.reserved),
+        .resource.shown(*.total)
+    )]
+    OverReserved {
+        /// The resource.
+        resource: Dimension,
+        /// The sum of the reservations.
+        reserved: i64,
+        /// The amount that the machine has.
+        total: i64,
+    },
+    /// This string is not a price.
+    #[error("'{0}' is not a price: write a number such as 1.25")]
+    Price(String),
+    /// The input has too many GPU models.
+    #[error("cannot add the GPU model '{name}': at most {max} models are supported")]
+    TooManyModels {
+        /// The first model over the limit.
+        name: String,
+        /// The limit.
+        max: usize,
+    },
+    /// The input has too many lines, machines or tasks.
+    #[error("{count} {what} are over the limit of {max}")]
+    TooManyItems {
+        /// The number of items.
+        count: usize,
+        /// The kind of the items, as a plural noun.
+        what: String,
+        /// The limit.
+        max: usize,
+    },
+    /// The process cannot allocate the memory for the input.
+    #[error("{count} {what} need about {mib} MiB, which is over this process' memory limit")]
+    OutOfMemory {
+        /// The number of items.
+        count: usize,
+        /// The kind of the items, as a plural noun.
+        what: String,
+        /// The estimated memory.
+        mib: usize,
+    },
+    /// A shape has a role, an application or constraints, but the command ignores these.
+    #[error("'{given}': only amounts and GPU models count here: write {plain}")]
+    UnsupportedRules {
+        /// The shape as the value of a flag.
+        given: String,
+        /// The same shape without its rules.
+        plain: String,
+    },
+    /// A shape has other constraints than the running application with this name.
+    #[error("'{0}' runs with other constraints; leave them out to keep those")]
+    ConflictingConstraints(String),
 }

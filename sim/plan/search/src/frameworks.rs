@@ -29,7 +29,8 @@ fn refused(why: &AllocatorError) -> PlanError {
 impl<T> Frameworks<T> {
     /// One framework for each role, with its id. Agents are numbered in the order of `agents`.
     pub(crate) fn new(
-        (options, seed): (Options, u64),
+        options: Options,
+        seed: u64,
         agents: impl Iterator<Item = Result<(AgentId, Resources), PlanError>>,
         roles: impl Iterator<Item = (String, Role)>,
     ) -> Result<Frameworks<T>, PlanError> {

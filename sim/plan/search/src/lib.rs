@@ -29,4 +29,4 @@ pub mod parallel;
 pub mod place;
 pub mod replay;
 
-pub use error::PlanError;
+pub use error::{InvalidValue, PlanError};

@@ -1,8 +1,8 @@
-//! How few tasks need to wait after a change if they are placed well.
+//! Computes the fewest tasks that must wait after a change, if they are placed well.
 //!
 //! The simulation shows what the allocator does: it offers machines in some order, and small tasks
-//! may use up the room that only large ones need. This is another question: whether there is a
-//! place for all tasks at all.
+//! may use up capacity that only large ones need. This module instead checks whether any placement
+//! fits all tasks.
 
 use super::change::Changes;
 use super::{Answer, Simulator};
@@ -24,7 +24,7 @@ const DEPTH: usize = 2;
 /// takes as long as there are machines.
 const EFFORT: usize = 200_000;
 
-/// The least and the most of it.
+/// The range to which the effort for each order is clamped.
 const EFFORT_EACH: (usize, usize) = (20, 3000);
 
 /// From this many machines on, the least effort is made if the sums prove that tasks must wait.
@@ -36,9 +36,9 @@ const LARGE: usize = 200;
 pub struct BestCase {
     /// The lost machines, as in [`Answer::lost`].
     pub lost: String,
-    /// So many more tasks than before wait, whatever is done.
+    /// A lower bound for the number of additional waiting tasks, with any placement.
     pub least: usize,
-    /// So many more wait in the best placement that was found.
+    /// The number of additional waiting tasks in the best placement that was found.
     pub most: usize,
     /// How many more tasks wait in the best placement in which no running task is moved.
     pub without_moves: usize,
@@ -104,7 +104,7 @@ impl Simulator<'_> {
         let before = answer.best().waits;
         let found = self.settle(changes, before)?;
         let places = places(&found.crowd, &found.after, &found.waiting);
-        // The simulation has found a placement too.
+        // The simulation's own result is also a placement, so the best case is never worse.
         let more = |left: usize| left.saturating_sub(before).min(answer.more_waiting());
         let most = more(found.left.len());
         let least = match most {

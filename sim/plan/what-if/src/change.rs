@@ -127,7 +127,7 @@ impl FromStr for Loss {
     fn from_str(text: &str) -> Result<Loss, String> {
         let parts = text.split_once('=');
         let (field, value) = parts.ok_or_else(|| {
-            format!("'{text}' names no machines: write rack=r1, zone=z1 or host=NAME")
+            format!("'{text}' does not name machines: write rack=r1, zone=z1 or host=NAME")
         })?;
         Ok(Loss {
             field: field.trim().to_owned(),
@@ -242,7 +242,8 @@ impl Addition {
         };
         changed.map_err(|why| {
             PlanError::Mismatch(format!(
-                "'{}' is no machine's name or attribute 'type', and no amounts: {why}",
+                "'{}' is not a machine's name, a value of the attribute 'type', or a list of \
+                 amounts: {why}",
                 self.what
             ))
         })
@@ -280,7 +281,7 @@ fn changed(mut machine: Machine, text: &str, machines: &[Machine]) -> Result<Mac
 
 /// Parses a resource and its amount, such as `cpus=1.5`.
 fn amount(text: &str) -> Result<(Dimension, i64), String> {
-    let wrong = || format!("'{text}' is no amount: write cpus=1.5 or mem=2048");
+    let wrong = || format!("'{text}' is not an amount: write cpus=1.5 or mem=2048");
     let (name, value) = text.split_once('=').ok_or_else(wrong)?;
     let mut all = Dimension::ALL.into_iter();
     let resource = all
@@ -345,7 +346,7 @@ impl FromStr for QuotaChange {
     type Err = String;
 
     fn from_str(text: &str) -> Result<QuotaChange, String> {
-        let wrong = || format!("'{text}' is no quota: write web:cpus=10,mem=20480,max.cpus=40");
+        let wrong = || format!("'{text}' is not a quota: write web:cpus=10,mem=20480,max.cpus=40");
         let (role, rest) = text.split_once(':').ok_or_else(wrong)?;
         let mut change = QuotaChange {
             role: role.trim().to_owned(),
@@ -385,7 +386,7 @@ impl FromStr for WeightChange {
     type Err = String;
 
     fn from_str(text: &str) -> Result<WeightChange, String> {
-        let wrong = || format!("'{text}' is no weight: write web=2");
+        let wrong = || format!("'{text}' is not a weight: write web=2");
         let (role, weight) = text.split_once('=').ok_or_else(wrong)?;
         let weight: f64 = weight.trim().parse().map_err(|_| wrong())?;
         let weight_milli = (weight * 1000.0).round();

@@ -39,13 +39,14 @@ pub(super) struct Cluster {
     pub(super) roles: Roles,
     /// Only the constraints are used: the allocator applies reservations and limits.
     pub(super) rules: Rules,
-    /// By request of the plan.
+    /// The tenant of each request of the plan.
     pub(super) tenants: Arc<[Tenant]>,
-    /// By machine, for all roles together; `None` if it is lost, or not added yet.
+    /// The free resources of each machine, for all roles together; `None` if it is lost, or not
+    /// added yet.
     pub(super) free: Vec<Option<Free>>,
-    /// By task of the plan.
+    /// The state of each task of the plan.
     pub(super) standings: Vec<Standing>,
-    /// By framework: its waiting tasks.
+    /// The waiting tasks of each framework.
     pub(super) waiting: Vec<Vec<usize>>,
     /// The running tasks, for orders of agents that depend on them.
     pub(super) mix: Mix,
@@ -175,7 +176,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Sets a role's weight. The error is why a master rejects that.
+    /// Sets a role's weight. Returns the master's reason if it would reject the weight.
     pub(super) fn set_weight(&mut self, change: &WeightChange) -> Result<(), String> {
         let role = Role::new(&change.role).map_err(|why| why.to_string())?;
         let weight = Scalar::from_milli(change.weight_milli).map_err(|why| why.to_string())?;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use tepui_core::rng::SplitMix64;
 
-/// How many there are; `u64::MAX` if there are at least that many.
+/// The number of combinations, saturating at `u64::MAX`.
 pub(super) fn number(count: usize, times: usize) -> u64 {
     let mut ways: u128 = 1;
     for chosen in 0..times.min(count - times) {
@@ -15,7 +15,7 @@ pub(super) fn number(count: usize, times: usize) -> u64 {
     ways as u64
 }
 
-/// All of them, in ascending order.
+/// All combinations, in ascending order.
 pub(super) fn all(count: usize, times: usize) -> Vec<Vec<usize>> {
     let mut chosen = Vec::from_iter(0..times);
     let mut all = vec![chosen.clone()];
@@ -27,11 +27,12 @@ pub(super) fn all(count: usize, times: usize) -> Vec<Vec<usize>> {
     all
 }
 
-/// Adds random ones until there are `wanted`, which must not exceed their [`number`].
+/// Adds random combinations until there are `wanted`, which must not exceed their [`number`].
 pub(super) fn draw(
     drawn: &mut BTreeSet<Vec<usize>>,
     wanted: usize,
-    (count, times): (usize, usize),
+    count: usize,
+    times: usize,
     random: &mut SplitMix64,
 ) {
     assert!(wanted as u64 <= number(count, times));
@@ -57,7 +58,7 @@ mod tests {
             let listed = all(count, times);
             assert_eq!((listed.len(), number(count, times)), (ways, ways as u64));
             let mut drawn = BTreeSet::new();
-            draw(&mut drawn, ways, (count, times), &mut SplitMix64::new(1));
+            draw(&mut drawn, ways, count, times, &mut SplitMix64::new(1));
             assert_eq!(Vec::from_iter(drawn), listed);
         }
         assert_eq!(number(20_000, 100), u64::MAX);

@@ -91,7 +91,7 @@ pub struct Answer {
     pub refused: Vec<String>,
     /// Notes for the user, for example on tasks that were left out.
     pub notes: Vec<String>,
-    /// Reports sort by this, and it takes a look at each application.
+    /// Cached, because reports sort by this value, and computing it visits every application.
     #[serde(skip)]
     more_waiting: usize,
 }

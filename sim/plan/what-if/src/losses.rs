@@ -1,7 +1,8 @@
-//! Checks the losses if the user only says how many, for example any one rack, or any two hosts.
+//! Checks losses for which the user gives only a number, for example any one rack, or any two
+//! hosts.
 //!
-//! An answer has the states of only a few losses. If there are more, each is first checked without
-//! keeping its result: by a proof that there is plenty of room, or else by a simulation.
+//! A result contains the states of only a few losses. If there are more, each is first checked
+//! without keeping its state: by a proof that there is ample capacity, or else by a simulation.
 
 use super::change::{Changes, Loss, by_value, values};
 use super::room::{FreeRoom, Margin};
@@ -88,7 +89,7 @@ struct Domain {
     machines: Vec<usize>,
     /// Machines that may have this value too.
     unsure: Vec<usize>,
-    /// What their tasks request.
+    /// What the tasks on these machines request.
     used: Amounts,
 }
 
@@ -103,9 +104,9 @@ struct Check<'a> {
     always: Vec<usize>,
 }
 
-/// What the check has found.
+/// The results of the check.
 #[derive(Default)]
-struct Found {
+struct CheckResults {
     failed: Vec<Vec<usize>>,
     /// The losses that were simulated and survived, the likely worst first.
     survived: Vec<Vec<usize>>,
@@ -172,7 +173,7 @@ impl Simulator<'_> {
             );
         }
         losses.how += &format!(
-            ". Simulated: {simulated}; with room for all tasks in any order: {}; shown: {}",
+            ". Simulated: {simulated}; with capacity for all tasks in any order: {}; shown: {}",
             found.proven,
             losses.sets.len()
         );
@@ -225,7 +226,7 @@ impl<'a> Check<'a> {
         })
     }
 
-    fn run(&self, possible: u64) -> Result<Found, PlanError> {
+    fn run(&self, possible: u64) -> Result<CheckResults, PlanError> {
         let budget = self.simulator.budget;
         let by_weight = self.heaviest_first(&self.simulator.plan(self.changes)?.empty.machines);
         let mut heaviest = by_weight[..self.any.times].to_vec();
@@ -239,9 +240,9 @@ impl<'a> Check<'a> {
         let mut open = Vec::from_iter(margins.into_iter().zip(candidates));
         let considered = open.len();
         open.retain(|(margin, _)| !margin.is_proven);
-        let mut found = Found {
+        let mut found = CheckResults {
             proven: considered - open.len(),
-            ..Found::default()
+            ..CheckResults::default()
         };
         open.sort_by_key(|(margin, _)| margin.places);
         let mut queue = vec![heaviest];
@@ -299,7 +300,7 @@ impl<'a> Check<'a> {
             sample.insert(loss);
         }
         let wanted = draws.max(SAMPLE).min(most);
-        combinations::draw(&mut sample, wanted, (count, times), random);
+        combinations::draw(&mut sample, wanted, count, times, random);
         Ok(Vec::from_iter(sample))
     }
 
@@ -339,7 +340,7 @@ impl<'a> Check<'a> {
             let (before, _) = self.simulator.losing(self.changes, &[], &settings)?;
             let mut room = FreeRoom::new(self.simulator.cluster(self.changes, &settings)?);
             for (margin, loss) in margins.iter_mut().zip(losses) {
-                // Room for the lost tasks does not help if the other changes fail.
+                // Capacity for the lost tasks does not help if the other changes fail.
                 margin.is_proven &= before.survives;
                 for lost in self.variants(loss) {
                     *margin = margin.min(room.margin(&lost));

@@ -202,10 +202,10 @@ impl Cluster {
     }
 
     fn decline(&mut self, framework: usize, offers: &[Offer]) {
-        let goes_on = self.can_launch(framework);
+        let should_continue = self.can_launch(framework);
         let index = FrameworkIndex::nth(framework);
         let role = &self.plan.frameworks[framework];
-        let refuse = goes_on.then_some(REFUSE);
+        let refuse = should_continue.then_some(REFUSE);
         for offer in offers.iter().filter(|one| !one.room.left().is_empty()) {
             let agent = AgentIndex::nth(offer.machine);
             let left = offer.room.left().clone();
@@ -213,7 +213,7 @@ impl Cluster {
                 (self.allocator).recover_resources(self.now, index, role, agent, left, refuse);
             back.expect("it holds what it was offered");
         }
-        if !goes_on {
+        if !should_continue {
             let suppressed = self.allocator.suppress(index, &[]);
             suppressed.expect("it is never removed");
         }

@@ -70,8 +70,8 @@ impl Simulator<'_> {
         let bought = types.iter().zip(bought).filter(|(_, count)| **count > 0);
         let mut add: Vec<Addition> = bought.map(|(kind, count)| addition(kind, *count)).collect();
         if add.is_empty() && found.left_out.is_empty() {
-            // There is room for the tasks, but the master keeps it for guarantees, or offers it in
-            // another order. One more machine probably helps.
+            // The tasks would fit, but the master withholds the capacity for guarantees, or offers
+            // it in another order. One more machine probably helps.
             add.extend(types.first().map(|kind| addition(kind, 1)));
         }
         Ok(Remedy {
@@ -166,7 +166,7 @@ fn size(machine: &Machine) -> i64 {
 /// A type that can be bought: a copy of `machine` with new values for the attributes `new`. Its
 /// name can be used as the value of `--add`. If `priced`, it costs what the machine costs.
 fn offer(machine: &Machine, new: &BTreeSet<String>, priced: bool) -> MachineType {
-    let price = machine.price_milli.filter(|_| priced);
+    let price = if priced { machine.price_milli } else { None };
     let mut offer = MachineType {
         name: machine.name.clone(),
         capacity: machine.capacity,

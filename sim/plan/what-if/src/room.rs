@@ -1,8 +1,8 @@
-//! Proves without a simulation that the tasks of lost machines all start again.
+//! Proves without a simulation that all tasks of lost machines restart.
 //!
-//! A waiting task starts as long as one machine has room for it and its constraints allow that
-//! machine. Only the other lost tasks can take such a machine away. So if it would take more tasks
-//! to fill all these machines than were lost, the order of the offers does not matter.
+//! A waiting task starts as long as one machine has capacity for it and its constraints allow that
+//! machine. Only the other lost tasks can fill such a machine. So if it would take more tasks to
+//! fill all these machines than were lost, the order of the offers does not matter.
 
 use super::cluster::{Cluster, Standing};
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,11 +14,11 @@ use tepui_plan::cluster::{Constraint, Machine, per_host};
 /// The allocator does not offer a machine that has less than this, and little memory.
 const OFFERED_CPU_MILLI: i64 = 10;
 
-/// The machines with room for a shape are remembered if there are at most this many. If there are
-/// more, a search through all machines ends early.
+/// The machines on which a shape fits are cached if there are at most this many. If there are more,
+/// a search through all machines stops early.
 const REMEMBERED_MAX: usize = 512;
 
-/// How much room the tasks of some lost machines have elsewhere.
+/// How much capacity the tasks of some lost machines have elsewhere.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Margin {
     /// Whether all of them start again, in any order.
@@ -42,7 +42,7 @@ impl Margin {
     }
 }
 
-/// The free room of a cluster at rest.
+/// The free capacity of a cluster at rest.
 pub(super) struct FreeRoom {
     cluster: Cluster,
     /// The running tasks by machine.
@@ -51,11 +51,11 @@ pub(super) struct FreeRoom {
     needs_simulation: Vec<bool>,
     /// The applications in which an instance can forbid other machines than its own.
     interacting: BTreeSet<Arc<str>>,
-    /// The machines with room for each shape; `None` if there are many.
+    /// The machines on which each shape fits; `None` if there are many.
     fitting: BTreeMap<Shape, Option<Vec<usize>>>,
 }
 
-/// The lost tasks, as far as they can take room from one of them.
+/// The lost tasks that compete with one lost task for capacity.
 struct Rivals {
     count: usize,
     /// The most that one of them requests of each resource.
@@ -174,7 +174,7 @@ impl FreeRoom {
             ..*tenant.shape()
         };
         let machines = &cluster.plan.empty.machines;
-        // To leave out machines with reservations only makes the count too low.
+        // Skipping machines with reservations is safe, because it can only lower the count.
         let room = |machine: usize| {
             let free = cluster.free[machine].as_ref()?;
             let is_open = !machines[machine].closed && machines[machine].reserved.is_empty();
@@ -205,7 +205,7 @@ impl FreeRoom {
 }
 
 impl Rivals {
-    /// How many of them must start on a machine before a shape that fits there no longer does.
+    /// How many competing tasks must start on a machine before a shape no longer fits there.
     fn needed_to_fill(&self, free: &Free, shape: &Shape) -> usize {
         if self.is_one_enough {
             return 1;

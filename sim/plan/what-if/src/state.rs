@@ -189,7 +189,7 @@ fn role(cluster: &Cluster, role: &Role, applications: &[ApplicationState]) -> Ro
     let dominant = dominant.max_by(|left, right| left.0.total_cmp(&right.0));
     let settings = cluster.roles.0.get(name).cloned().unwrap_or_default();
     let consumed = |resource: &Dimension| amount(&allocator.consumed(role), *resource);
-    // A guarantee is no lack while nothing waits.
+    // An unmet guarantee is not reported while no task is waiting.
     let guarantees = settings.guarantees.iter().filter(|_| waits > 0);
     let lacks: BTreeMap<_, _> = guarantees
         .map(|(one, least)| (one.name(), one.shown(least - consumed(one))))

@@ -34,8 +34,8 @@ fn spelling(value: Option<&str>) -> Option<String> {
     (!is_blank).then(|| parts.collect())
 }
 
-/// The hosts that may be a part of `loss`, though they do not have its value. `is_any` says that
-/// the user asked for the loss of any value of this field, so it is a place.
+/// The hosts that may be part of `loss`, although they do not have its value. `is_any` means that
+/// the user requested the loss of any value of this field, so the field is treated as a location.
 #[must_use]
 pub fn unsure<'a>(machines: &'a [Machine], loss: &Loss, is_any: bool) -> Vec<&'a Machine> {
     let field = &loss.field;

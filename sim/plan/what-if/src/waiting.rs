@@ -35,7 +35,7 @@ pub struct Waiting {
     /// Why the master does not offer these machines: a limit of the role, or guarantees of other
     /// roles.
     pub kept_because: Option<String>,
-    /// Always `null` in JSON, for its readers: only tasks that fit are launched.
+    /// Always `null`, and kept for JSON compatibility: only tasks that fit are launched.
     pub refused: (),
 }
 

@@ -420,7 +420,7 @@ pub(crate) async fn fit(master: &MasterHttp, shape: &Shape) -> Result<Fit, Strin
                 .map_err(|error| error.to_string())?;
             Ok(answer.body.to_vec())
         };
-        fit_now(&address, &wanted, "*", &ask)
+        fit_now(&address, &wanted, "*", &ask).map_err(|error| error.to_string())
     });
     let found = planning.await.map_err(|error| error.to_string())??;
     let found = found.ok_or("There are no agents.")?;

@@ -13,7 +13,7 @@ use tepui_harness::http::JSON;
 ///
 /// # Errors
 /// When the variables of an executor are missing from the environment, or the connection breaks.
-pub fn run() -> Result<(), String> {
+pub(crate) fn run() -> Result<(), String> {
     let variable = |name: &str| std::env::var(name).map_err(|_| format!("{name} is not set"));
     let endpoint = Endpoint {
         path: "/slave(1)/api/v1/executor",

@@ -12,7 +12,7 @@ use tepui_harness::framework::{Endpoint, Subscription, amount};
 use tepui_harness::http::JSON;
 
 /// How long all tasks together may take.
-const PATIENCE: Duration = Duration::from_secs(400);
+const TIMEOUT: Duration = Duration::from_secs(400);
 
 /// What runs the tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, Serialize)]
@@ -24,7 +24,7 @@ pub enum Mode {
     Exec,
 }
 
-/// What is launched.
+/// The parameters of a launch measurement.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Plan {
     /// The leader's host:port.
@@ -41,7 +41,7 @@ pub struct Plan {
     pub window: usize,
 }
 
-/// What was measured.
+/// The results of a launch measurement.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
     /// What ran the tasks.
@@ -126,7 +126,7 @@ struct Driver {
 ///
 /// # Errors
 /// When a task fails, a call is rejected, or everything takes too long.
-pub fn measure(plan: &Plan) -> Result<Report, String> {
+pub(crate) fn measure(plan: &Plan) -> Result<Report, String> {
     let failed = |error: std::io::Error| error.to_string();
     let mut endpoint = Endpoint::scheduler(&plan.master, JSON);
     endpoint.identity = crate::secure::identity();
@@ -170,15 +170,15 @@ impl Driver {
     fn say(&self, kind: &str, mut call: Value) {
         call["type"] = json!(kind);
         call["framework_id"] = self.framework_id.clone();
-        // If the sender has ended, it reports the reason itself.
+        // If the sender thread has exited, it reports the reason itself.
         let _ = self.calls.send(call.to_string().into_bytes());
     }
 
     fn drive(&mut self, stream: &mut Subscription) -> Result<Report, String> {
         let started = Instant::now();
         while self.finished < self.plan.tasks {
-            if started.elapsed() > PATIENCE {
-                return Err(format!("only {} tasks ended", self.finished));
+            if started.elapsed() > TIMEOUT {
+                return Err(format!("only {} tasks finished", self.finished));
             }
             let record = stream.read().map_err(|error| error.to_string())?;
             let event: Event =
@@ -196,7 +196,7 @@ impl Driver {
                 self.on_update(update.status)?;
             }
         }
-        let began = self.began.ok_or("no offer came")?;
+        let began = self.began.ok_or("no offer arrived")?;
         Ok(Report {
             mode: self.plan.mode,
             finished: self.finished,

@@ -14,7 +14,7 @@ const TASKS_PER_AGENT: usize = 25;
 const BATCH: usize = 10_000;
 const HOUR_MILLIS: i64 = 3_600_000;
 
-pub async fn measure(plan: Plan, times: &mut Times) -> Result<(), String> {
+pub(crate) async fn measure(plan: Plan, times: &mut Times) -> Result<(), String> {
     let jobs = plan.size as usize;
     let due = jobs / DUE_ONE_IN;
     let cluster = Simulated::start(due.div_ceil(TASKS_PER_AGENT)).await?;

@@ -1,5 +1,5 @@
-//! An instance of a scheduler as a process, and a client of its API. Nothing here has a time limit:
-//! the part has one as a whole.
+//! An instance of a scheduler as a process, and a client of its API. These functions have no
+//! timeouts, because the whole measurement has one.
 
 use crate::cluster::own_binary;
 use crate::observer::Observer;
@@ -33,8 +33,8 @@ impl Drop for Instance {
 }
 
 impl Instance {
-    /// Starts `tepui service` or `tepui cron`, and waits until it names a leader.
-    pub async fn start(command: &str, masters: &str) -> Result<Instance, String> {
+    /// Starts `tepui service` or `tepui cron`, and waits until it reports a leader.
+    pub(crate) async fn start(command: &str, masters: &str) -> Result<Instance, String> {
         let port = free_ports(1).map_err(|error| error.to_string())?[0];
         let identity = crate::secure::hosts().map(|hosts| hosts.security_dir(0));
         let process = Command::new(own_binary())
@@ -51,7 +51,7 @@ impl Instance {
         };
         while instance.api.get("/leader").await.is_err() {
             if let Ok(Some(status)) = instance.process.try_wait() {
-                return Err(format!("tepui {command} has ended: {status}"));
+                return Err(format!("tepui {command} exited: {status}"));
             }
             sleep(POLL).await;
         }
@@ -59,7 +59,7 @@ impl Instance {
     }
 
     /// Returns the time at which the signal was sent.
-    pub fn signal(&self, signal: Signal) -> Result<Instant, String> {
+    pub(crate) fn signal(&self, signal: Signal) -> Result<Instant, String> {
         let pid = self.process.id().cast_signed();
         let at = Instant::now();
         kill(Pid::from_raw(pid), signal).map_err(|error| error.to_string())?;
@@ -107,17 +107,17 @@ impl Api {
     }
 
     /// Fails unless the answer reports success.
-    pub async fn send(&self, method: &str, path: &str, body: &Value) -> Result<(), String> {
+    pub(crate) async fn send(&self, method: &str, path: &str, body: &Value) -> Result<(), String> {
         let answer = self.exchange(method, path, body.to_string()).await?;
         successful(path, answer).map(drop)
     }
 
-    pub async fn get(&self, path: &str) -> Result<Bytes, String> {
+    pub(crate) async fn get(&self, path: &str) -> Result<Bytes, String> {
         successful(path, self.exchange("GET", path, String::new()).await?)
     }
 
     /// Repeats a PUT while no leader is available.
-    pub async fn put_until_stored(&self, path: &str, body: &Value) -> Result<(), String> {
+    pub(crate) async fn put_until_stored(&self, path: &str, body: &Value) -> Result<(), String> {
         loop {
             match self.exchange("PUT", path, body.to_string()).await? {
                 (StatusCode::SERVICE_UNAVAILABLE, _) => sleep(POLL).await,
@@ -127,20 +127,24 @@ impl Api {
     }
 
     /// Waits until the JSON at `path` satisfies `holds`.
-    pub async fn until(&self, path: &str, holds: impl Fn(&Value) -> bool) -> Result<(), String> {
+    pub(crate) async fn until(
+        &self,
+        path: &str,
+        holds: impl Fn(&Value) -> bool,
+    ) -> Result<(), String> {
         let mut observer = Observer::of(&self.0);
         loop {
             let start = Instant::now();
             if holds(&observer.get(path).await?) {
                 return Ok(());
             }
-            // The requests must not take the time that they measure.
+            // Poll less often when requests are slow, so that polling does not distort the result.
             sleep(POLL.max(start.elapsed() * 2)).await;
         }
     }
 
     /// Waits until no deployment runs.
-    pub async fn until_deployed(&self) -> Result<(), String> {
+    pub(crate) async fn until_deployed(&self) -> Result<(), String> {
         let is_done =
             |all: &Value| all["gauges"]["marathon.deployments.active.gauge"]["value"] == 0;
         self.until("/metrics", is_done).await
@@ -152,5 +156,5 @@ fn successful(path: &str, (status, body): (StatusCode, Bytes)) -> Result<Bytes, 
         return Ok(body);
     }
     let text = tepui_http::excerpt(&String::from_utf8_lossy(&body));
-    Err(format!("{path} answers {status}: {text}"))
+    Err(format!("{path} returned {status}: {text}"))
 }

@@ -1,4 +1,4 @@
-//! Many apps with ten instances each: their creation, their lists, upgrades and failovers.
+//! Measures creation, listing, rolling updates and failovers of many apps with ten instances each.
 
 use super::instance::{Api, Instance, take_leader};
 use super::{Plan, Simulated, Times};
@@ -13,14 +13,14 @@ const TASKS_PER_AGENT: usize = 100;
 /// How many requests create apps at the same time.
 const CLIENTS: usize = 200;
 
-pub async fn measure(plan: Plan, times: &mut Times) -> Result<(), String> {
+pub(crate) async fn measure(plan: Plan, times: &mut Times) -> Result<(), String> {
     let apps = plan.size as usize;
     let cluster = Simulated::start((apps * INSTANCES).div_ceil(TASKS_PER_AGENT)).await?;
     let leader = Instance::start("service", cluster.master.address()).await?;
     create(&leader.api, apps, times).await?;
     times.stage = "listing the apps";
     for (name, path, repeats) in [
-        // It is short, so one sample is mostly noise.
+        // This request is fast, so a single sample would be mostly noise.
         ("list", "/v2/apps", 30),
         ("list_tasks", "/v2/apps?embed=apps.tasks", 1),
     ] {

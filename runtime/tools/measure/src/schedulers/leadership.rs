@@ -2,7 +2,7 @@
 //! another instance has stored a change.
 
 use super::instance::{Instance, take_leader};
-use super::{PATIENCE, Plan, Times, real_cluster};
+use super::{Plan, TIMEOUT, Times, real_cluster};
 use nix::sys::signal::Signal;
 use serde_json::json;
 use std::time::Instant;
@@ -17,7 +17,7 @@ const FAULTS: [(&str, Signal, bool); 4] = [
     ("stop_host", Signal::SIGSTOP, true),
 ];
 
-pub async fn measure(plan: Plan, times: &mut Times) -> Result<(), String> {
+pub(crate) async fn measure(plan: Plan, times: &mut Times) -> Result<(), String> {
     let directory = tempfile::tempdir().map_err(|error| error.to_string())?;
     let mut cluster = real_cluster(directory.path(), 0).await?;
     let masters = cluster.masters().join(",");
@@ -30,9 +30,9 @@ pub async fn measure(plan: Plan, times: &mut Times) -> Result<(), String> {
             }
             times.stage = "waiting for a new leader";
             let leader = take_leader(&mut instances).await;
-            let (master, _) = cluster.wait_for_leader(PATIENCE).await?;
+            let (master, _) = cluster.wait_for_leader(TIMEOUT).await?;
             let start = Instant::now();
-            // The master is first, so that it cannot elect another instance before its end.
+            // Signal the master first, so that it cannot elect another instance in between.
             if with_master {
                 let sent = cluster.signal(master, signal);
                 sent.map_err(|error| error.to_string())?;
@@ -46,7 +46,7 @@ pub async fn measure(plan: Plan, times: &mut Times) -> Result<(), String> {
                 times.stage = "starting the master again";
                 let restarted = cluster.kill(master).and_then(|_| cluster.restart(master));
                 restarted.map_err(|error| error.to_string())?;
-                cluster.wait_for_replicas(PATIENCE).await?;
+                cluster.wait_for_replicas(TIMEOUT).await?;
             }
         }
     }

@@ -20,9 +20,9 @@ use tepui_core::message::agent::ToAgent;
 use tokio::sync::watch;
 
 /// How long a cluster may take to start.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What is measured.
+/// The parameters of a scheduler measurement.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct Plan {
     /// Which measurement.
@@ -33,7 +33,7 @@ pub struct Plan {
     /// How often a short measurement is repeated.
     #[arg(long, default_value_t = 3)]
     rounds: u32,
-    /// After this time, the part ends with the figures that it has.
+    /// The time limit in seconds, after which the measurement reports the results so far.
     #[arg(long, default_value_t = 600)]
     seconds: u64,
 }
@@ -56,11 +56,11 @@ enum Part {
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
     times: BTreeMap<&'static str, Figures>,
-    /// Why the part ended early.
+    /// Why the measurement stopped early.
     error: Option<String>,
 }
 
-/// The durations so far, and what the part is doing.
+/// The durations so far, and the current stage of the measurement.
 #[derive(Default)]
 struct Times {
     all: BTreeMap<&'static str, Vec<Duration>>,
@@ -89,7 +89,7 @@ pub async fn measure(plan: Plan) -> Report {
         }
     };
     let result = tokio::time::timeout(Duration::from_secs(plan.seconds), part).await;
-    let result = result.unwrap_or_else(|_| Err(format!("the {} s are over", plan.seconds)));
+    let result = result.unwrap_or_else(|_| Err(format!("timed out after {} s", plan.seconds)));
     let figures = |(name, times)| (name, Figures::of(times));
     Report {
         error: result.err().map(|why| format!("{}: {why}", times.stage)),
@@ -109,8 +109,8 @@ async fn real_cluster(directory: &Path, agents: usize) -> Result<Cluster, String
         agent_flags: Vec::new(),
         secure: super::secure::wanted(),
     })?;
-    let (leader, _) = cluster.wait_for_leader(PATIENCE).await?;
-    cluster.wait_for_agents(leader, PATIENCE).await?;
+    let (leader, _) = cluster.wait_for_leader(TIMEOUT).await?;
+    cluster.wait_for_agents(leader, TIMEOUT).await?;
     Ok(cluster)
 }
 

@@ -8,13 +8,13 @@ use std::time::Instant;
 const AGENTS: usize = 4;
 const INSTANCES: usize = 100;
 
-pub async fn on_real_agents(plan: Plan, times: &mut Times) -> Result<(), String> {
+pub(crate) async fn on_real_agents(plan: Plan, times: &mut Times) -> Result<(), String> {
     let directory = tempfile::tempdir().map_err(|error| error.to_string())?;
     let cluster = real_cluster(directory.path(), AGENTS).await?;
     rounds(&cluster.masters().join(","), plan, times).await
 }
 
-pub async fn on_simulated_agents(plan: Plan, times: &mut Times) -> Result<(), String> {
+pub(crate) async fn on_simulated_agents(plan: Plan, times: &mut Times) -> Result<(), String> {
     let cluster = Simulated::start(AGENTS).await?;
     rounds(cluster.master.address(), plan, times).await
 }

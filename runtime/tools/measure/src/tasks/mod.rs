@@ -1,8 +1,9 @@
-//! How fast one master launches tasks, and what they cost, while more and more of them run.
+//! Measures the launch rate and the resource use of one master as the number of running tasks
+//! grows.
 //!
-//! The master is a real one. A scheduler launches tasks through the HTTP API, in protobuf. The
-//! agents are simulated: they speak the agents' protocol, and report each task as running at once.
-//! Nothing ends, so all tasks run in the end.
+//! The master is real. A scheduler launches tasks through the HTTP API, in protobuf. The agents are
+//! simulated: they speak the agent protocol, and report each task as running immediately. No task
+//! exits, so all of them are running at the end.
 
 mod progress;
 mod scheduler;
@@ -15,7 +16,7 @@ use serde::Serialize;
 use std::sync::Arc;
 use tepui_core::message::agent::ToAgent;
 
-/// What is measured.
+/// The parameters of a task measurement.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct Plan {
     /// How many agents.
@@ -72,7 +73,7 @@ pub struct Point {
 ///
 /// # Errors
 /// If a task does not run, or if everything takes too long.
-pub async fn measure(plan: Plan) -> Result<Report, String> {
+pub(crate) async fn measure(plan: Plan) -> Result<Report, String> {
     let master = Master::start().await?;
     let progress = Arc::new(Progress::new(plan.tasks));
     let run = |agent, stream| {

@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
-/// How many moments are noted.
+/// How many points of the progress curve are recorded.
 const MARKS: usize = 50;
 
 /// How long it may take until all tasks run, once the scheduler has sent its last call.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// When the number of running tasks reached `tasks`.
 #[derive(Clone, Copy, Debug)]
@@ -53,8 +53,8 @@ impl Progress {
     ///
     /// # Errors
     /// If that takes too long.
-    pub async fn finished(&self) -> Result<Vec<Mark>, String> {
-        if tokio::time::timeout(PATIENCE, self.done.notified())
+    pub(crate) async fn finished(&self) -> Result<Vec<Mark>, String> {
+        if tokio::time::timeout(TIMEOUT, self.done.notified())
             .await
             .is_err()
         {

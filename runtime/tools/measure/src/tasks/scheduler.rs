@@ -15,7 +15,7 @@ use tepui_mesos::v1::scheduler::{Call, Event, call, event};
 use tepui_mesos::v1::{self, executor_info, framework_info};
 
 /// How long all tasks together may take.
-const PATIENCE: Duration = Duration::from_secs(3_600);
+const TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// How many tasks may be launched and not run yet.
 const IN_FLIGHT_MAX: usize = 20_000;
@@ -42,7 +42,8 @@ pub struct Launched {
     pub began: Instant,
     /// The scheduler's CPU time.
     pub cpu: Duration,
-    /// Keeps the framework running: it ends with its subscription, and its tasks with it.
+    /// Keeps the framework alive. Closing the subscription would remove the framework and its
+    /// tasks.
     _subscription: Subscription,
 }
 
@@ -63,7 +64,7 @@ struct Scheduler {
 ///
 /// # Errors
 /// When a task does not run, a call is rejected, or everything takes too long.
-pub fn launch(address: &str, tasks: usize) -> Result<Launched, String> {
+pub(crate) fn launch(address: &str, tasks: usize) -> Result<Launched, String> {
     let failed = |error: io::Error| error.to_string();
     let mut endpoint = Endpoint::scheduler(address, Codec::Protobuf.media_type());
     endpoint.identity = crate::secure::identity();
@@ -92,7 +93,7 @@ pub fn launch(address: &str, tasks: usize) -> Result<Launched, String> {
     let ran = scheduler.run(&mut stream);
     let cpu = cpu_of("thread-self").saturating_sub(before);
     let began = scheduler.began;
-    // This ends the sender, once it has sent everything.
+    // Dropping the scheduler makes the sender thread exit after it has sent all calls.
     drop(scheduler);
     let sent = sender.join().map_err(|_| "the sender panicked")?;
     let cpu_of_sender = sent.map_err(failed)?;
@@ -175,7 +176,7 @@ impl Scheduler {
     fn run(&mut self, stream: &mut Subscription) -> Result<(), String> {
         let started = Instant::now();
         while self.running < self.tasks {
-            if started.elapsed() > PATIENCE {
+            if started.elapsed() > TIMEOUT {
                 return Err(format!("only {} tasks run", self.running));
             }
             let record = stream.read().map_err(|error| error.to_string())?;
@@ -190,7 +191,7 @@ impl Scheduler {
             let is_last = self.running == self.tasks || !stream.has_more();
             if is_full || is_last && !self.waiting.is_empty() {
                 let calls = std::mem::take(&mut self.waiting);
-                // The sender itself reports why it ended.
+                // If the sender thread has exited, it reports the reason itself.
                 let sent = self.calls.send(calls);
                 sent.map_err(|_| "the connection broke".to_owned())?;
             }

@@ -23,14 +23,14 @@ use tepui_core::time::{Now, Time};
 use tepui_export::{AgentState, Framework};
 use tepui_services::{PathId, Phase};
 
-/// After this time a change must be done. Rehearsals get the same.
+/// The deadline for a change, which rehearsals use too.
 pub const WITHIN: Duration = Duration::from_secs(90);
 /// The runs of a rehearsal.
 pub const RUNS: u64 = 20;
 /// A cluster counts as settled when nothing has changed for this long.
 const SETTLED_AFTER: Duration = Duration::from_secs(8);
 const SAMPLE_EVERY: Duration = Duration::from_millis(100);
-/// The scheduler's state is read with every such sample.
+/// The scheduler's state is read once per this many samples.
 const SAMPLES_PER_EXPORT: u32 = 15;
 
 impl Results {
@@ -83,7 +83,7 @@ fn make_real(definition: &mut Value, parent: &str, directory: &Path) {
     let real = |simulated: &mut Value| {
         let own = own.display();
         let directory = directory.display();
-        // The comment tells versions apart.
+        // The shell comment makes the commands of different versions differ.
         *simulated = format!("exec {own} serve {directory} {id} # {simulated}").into();
     };
     if let Some(command) = definition.get_mut("cmd") {
@@ -126,7 +126,7 @@ fn state(nodes: &Nodes) -> io::Result<State> {
     })
 }
 
-/// Waits until the instances that serve and the agents stay the same, or for [`WITHIN`].
+/// Waits until the ready instances and the agents stop changing, for at most [`WITHIN`].
 fn settle(nodes: &Nodes) -> io::Result<()> {
     let start = Instant::now();
     let mut since = Instant::now();
@@ -218,7 +218,7 @@ fn text(output: &Output) -> String {
     lines.next().unwrap_or_default().to_owned()
 }
 
-/// The command that makes a change, without waiting for it. A loss has none.
+/// The command that applies a change without waiting for it. There is none for a lost host.
 fn order(change: &Change, directory: &Path) -> Vec<String> {
     let line = match &change.action {
         Action::Run(_) => format!("run {} --no-wait", change.rehearsal(directory)[0]),
@@ -258,7 +258,7 @@ fn ask(nodes: &Nodes, change: &Change) -> io::Result<Vec<(Tool, Answer)>> {
     let mut words = order(change, &nodes.directory);
     words.extend(["--dry-run".to_owned(), "--json".to_owned()]);
     let preview: Value = serde_json::from_slice(&nodes.run(&words)?.stdout).unwrap_or_default();
-    // Without that field, a preview may also have nothing to say about room.
+    // A preview without the field `fits` may make no statement about capacity.
     if let Some(fits) = preview["fits"].as_bool() {
         let prediction = Prediction::of_preview(Some(fits));
         answers.push((Tool::Preview, (prediction, preview["effects"].to_string())));

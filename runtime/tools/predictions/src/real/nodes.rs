@@ -28,12 +28,12 @@ const AGENT_FLAGS: [&str; 5] = [
      user_namespace,private_files",
 ];
 
-/// All processes end when this is dropped.
+/// The processes of a cluster. Dropping this value stops them all.
 pub struct Nodes {
     tepui: PathBuf,
     pub directory: PathBuf,
     master: Api,
-    /// By host.
+    /// The agent process of each host.
     agents: BTreeMap<String, Running>,
     others: Vec<Running>,
 }
@@ -88,7 +88,7 @@ impl Nodes {
             nodes.start_agent(&agent.info)?;
         }
         let apps = cluster.empty.frameworks[0].apps();
-        let config = &apps.expect("it was drawn so").config;
+        let config = &apps.expect("the generated cluster is valid").config;
         let mut service = nodes.command(&["service", "--http_address=127.0.0.1"]);
         service.args([
             format!("--http_port={}", ports[1]),
@@ -134,7 +134,7 @@ impl Nodes {
         Ok(())
     }
 
-    /// A command that knows the master.
+    /// A `tepui` command that is configured with this cluster's master.
     pub fn command(&self, words: &[impl AsRef<std::ffi::OsStr>]) -> Command {
         let mut command = Command::new(&self.tepui);
         command.args(words).current_dir(&self.directory);
@@ -165,7 +165,7 @@ impl Nodes {
         self.agents.remove(host);
         for process in program::processes(&self.directory) {
             if process.host == host {
-                // It may just have ended.
+                // The process may already have exited.
                 let _ = kill(Pid::from_raw(process.pid), Signal::SIGKILL);
             }
         }
@@ -174,7 +174,7 @@ impl Nodes {
 
 impl Drop for Nodes {
     fn drop(&mut self) {
-        // The agents end their tasks.
+        // Stopping an agent also stops its tasks.
         for agent in self.agents.values() {
             agent.signal(Signal::SIGTERM);
         }

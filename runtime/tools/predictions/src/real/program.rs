@@ -1,5 +1,5 @@
-//! The program of real tasks. It says by itself whether it serves, so that the judgement does not
-//! rest on the scheduler.
+//! The program of real tasks. It records its own readiness, so that the verdict does not depend on
+//! the scheduler.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -9,7 +9,7 @@ use std::time::Duration;
 use std::{env, fs, thread};
 use tepui_services::PathId;
 
-/// The command of a health check that the agent makes.
+/// The command of a health check that the agent runs.
 pub const CHECK: &str = "test -e \"$MESOS_SANDBOX/healthy\"";
 
 const STARTS_IN: Duration = Duration::from_secs(1);
@@ -20,10 +20,10 @@ pub fn failure_flag(directory: &Path, app: &str) -> PathBuf {
     directory.join(format!("failing{}", app.replace('/', "-")))
 }
 
-/// Serves as an instance of `app` until a signal ends the process.
+/// Runs as an instance of `app` until a signal kills the process.
 ///
 /// # Errors
-/// If its port is taken, or a file cannot be written.
+/// If its port is in use, or a file cannot be written.
 pub fn serve(directory: &Path, app: &str) -> io::Result<()> {
     let host = env::var("HOST").unwrap_or_default();
     let record = directory.join("tasks").join(std::process::id().to_string());
@@ -57,11 +57,11 @@ pub fn serve(directory: &Path, app: &str) -> io::Result<()> {
     }
 }
 
-/// A process of [`serve`] that has not ended.
+/// A running process of [`serve`].
 pub struct Process {
     pub pid: i32,
     pub host: String,
-    /// Its app, while it serves.
+    /// The process's app, while the process is ready.
     pub serves: Option<PathId>,
 }
 
@@ -76,7 +76,7 @@ pub fn processes(directory: &Path) -> Vec<Process> {
         let Some(Ok(pid)) = entry.file_name().to_str().map(str::parse) else {
             continue;
         };
-        // A process that has ended has no program, even before its parent has reaped it.
+        // An exited process has no `exe` link, even before its parent has reaped it.
         if fs::read_link(format!("/proc/{pid}/exe")).is_err() {
             continue;
         }
@@ -91,7 +91,7 @@ pub fn processes(directory: &Path) -> Vec<Process> {
     all
 }
 
-/// How many instances of each app serve.
+/// How many instances of each app are ready.
 pub fn serving(directory: &Path) -> BTreeMap<PathId, u64> {
     let mut counts = BTreeMap::new();
     for app in processes(directory)

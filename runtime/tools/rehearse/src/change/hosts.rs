@@ -1,4 +1,4 @@
-//! The hosts that flags name.
+//! Resolves the hosts that flags refer to.
 
 use super::missing;
 use crate::cluster::Cluster;
@@ -10,7 +10,7 @@ use tepui_what_if::Loss;
 /// Machines that are drained or lost together.
 #[derive(Clone, Debug, Default)]
 pub struct Hosts {
-    /// As in `web-7` or `rack=r1`.
+    /// The name of the group, such as `web-7` or `rack=r1`.
     pub name: String,
     pub machines: Vec<usize>,
 }
@@ -34,8 +34,8 @@ pub fn named(names: &[String], cluster: &Cluster) -> Result<Hosts, Failure> {
     })
 }
 
-/// One entry for each value of a field. Those with the most tasks come first, because the first
-/// answer is from the first runs.
+/// One group for each value of a field. The groups with the most tasks come first, because the
+/// early result is based on the first runs.
 pub fn any(field: &str, cluster: &Cluster) -> Result<Vec<Hosts>, Failure> {
     let machines = &cluster.machines;
     tepui_what_if::values(machines, field).map_err(|error| missing(error.to_string()))?;

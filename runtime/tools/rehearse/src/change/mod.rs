@@ -28,21 +28,21 @@ pub struct Change {
     pub drain: Hosts,
     /// Whether instances are moved before their hosts are drained.
     pub starts_first: bool,
-    /// The runs lose one of these after the other.
+    /// The groups of hosts to lose. Each run loses one group, in turn.
     pub losses: Vec<Hosts>,
     /// How long the first part of the change takes. Later parts happen within this time.
     pub span: Duration,
-    /// A host fails at any moment between two pings of the master.
+    /// The master's ping interval. A host can fail at any moment between two pings.
     pub ping_interval: Duration,
     pub programs: Programs,
-    /// By app; the empty name stands for all.
+    /// The minimum number of ready instances, by app. The empty name applies to all apps.
     pub at_least: BTreeMap<String, u32>,
     pub within: Duration,
-    /// For trials of what would help: a machine, and how many more like it there are.
+    /// For testing a remedy: a machine, and how many copies of it are added.
     pub added: (usize, usize),
-    /// For the same trials: this role has no limit.
+    /// For testing a remedy: a role whose limit is removed.
     pub unlimited: Option<Role>,
-    /// For the same trials: instances that wait already do not compete for room.
+    /// For testing a remedy: instances that are already waiting do not compete for capacity.
     pub is_alone: bool,
 }
 
@@ -60,7 +60,7 @@ fn unknown_app(id: &str) -> Failure {
 }
 
 impl Change {
-    /// `programs` is `None` for a saved copy.
+    /// Resolves the flags to a change. `programs` is `None` for a saved snapshot.
     pub fn of(
         flags: &Flags,
         file: Option<&Value>,
@@ -175,7 +175,8 @@ impl Change {
         ]
     }
 
-    /// Whether the run of a seed is judged by an app: it is changed or named, or loses an instance.
+    /// Whether an app counts for the verdict of a seed's run: the app is changed, is named in a
+    /// flag, or loses an instance.
     pub fn concerns(&self, id: &str, cluster: &Cluster, seed: u64) -> bool {
         if self.orders.after.contains_key(id) || self.at_least.contains_key(id) {
             return true;
@@ -185,20 +186,22 @@ impl Change {
         service.is_some_and(|one| one.homes.iter().any(|home| self.removes(*home, seed)))
     }
 
-    /// The apps that are not changed, and have instances that wait for room.
+    /// The unchanged apps that have instances waiting for capacity.
     pub fn rivals<'a>(&self, cluster: &'a Cluster) -> Vec<&'a str> {
         let apps = cluster.apps.iter();
         let waiting = apps.filter(|(id, one)| one.waits() && !self.orders.after.contains_key(*id));
         waiting.map(|(id, _)| &**id).collect()
     }
 
-    /// How long a run goes on after the change is done, which can be before the first crash.
+    /// How long a run continues after the change is done, so that a later crash is still detected.
     pub fn aftermath(&self) -> Duration {
-        let crashes = self.programs.crashes_after.filter(|_| self.deploys());
-        crashes.map_or(Duration::ZERO, |[_, most]| most + Duration::from_secs(1))
+        match self.programs.crashes_after {
+            Some([_, latest]) if self.deploys() => latest + Duration::from_secs(1),
+            _ => Duration::ZERO,
+        }
     }
 
-    /// How many instances of an app should serve at the end.
+    /// How many instances of an app should be ready at the end.
     pub fn wanted(&self, id: &str, cluster: &Cluster) -> u32 {
         match self.orders.after.get(id) {
             Some(app) if !app.every_agent || app.instances == 0 => app.instances,
@@ -206,13 +209,13 @@ impl Change {
         }
     }
 
-    /// How many instances of an app must always serve.
+    /// How many instances of an app must be ready at all times.
     pub fn floor(&self, id: &str, cluster: &Cluster) -> u32 {
         let most = self.wanted(id, cluster).min(cluster.serving(id));
         let promised = self.orders.after.get(id).map_or(most, |app| {
             let wanted = self.wanted(id, cluster) as usize;
             let least = app.upgrade.min_healthy(wanted);
-            // These are replaced in place, so one instance at a time does not serve.
+            // Such apps are replaced in place, so one instance at a time is not ready.
             let in_place = app.every_agent || app.is_resident();
             (least.min(wanted.saturating_sub(in_place.into())) as u32).min(most)
         });

@@ -1,5 +1,5 @@
-//! What the schedulers are asked to do. The scheduler of the copy validates and plans it, so a
-//! rehearsal refuses what the cluster would refuse.
+//! The requests to the schedulers. The snapshot's own scheduler validates and plans them, so a
+//! rehearsal rejects whatever the cluster would reject.
 
 use super::{absolute, unknown_app};
 use crate::cluster::Cluster;
@@ -23,17 +23,16 @@ use tepui_services::{
 /// The command of an app whose program differs from the current one.
 const NEW_PROGRAM: &str = "new program";
 
-/// The requests of a change, and their effects by the scheduler's plan.
+/// The requests of a change, and their effects according to the scheduler's plan.
 #[derive(Clone, Debug, Default)]
 pub struct Orders {
     /// Apps and groups, without their programs.
     pub definitions: Vec<Change>,
     pub scale: Vec<(String, u32)>,
     pub restart: Vec<String>,
-    /// Without its program.
+    /// The changed job, without its program.
     pub job: Option<Job>,
-    /// Each changed app as it is afterwards, with the instances that it then wants. One that is
-    /// removed has none.
+    /// Each changed app after the change, with its desired instances. A removed app has none.
     pub after: BTreeMap<String, App>,
     pub removed: BTreeSet<String>,
     /// The apps that are new, or get tasks that differ from their current ones.
@@ -47,7 +46,7 @@ pub struct Orders {
 struct Planner<'a> {
     cluster: &'a Cluster,
     programs: Option<&'a Programs>,
-    /// With the orders so far.
+    /// The service scheduler, with the requests so far applied.
     services: Option<Services>,
     orders: Orders,
 }
@@ -73,7 +72,7 @@ fn with_new_program(app: &App) -> Change {
 }
 
 impl Orders {
-    /// `programs` is `None` for a saved copy.
+    /// Builds the requests from the flags and the file. `programs` is `None` for a saved snapshot.
     pub fn of(
         flags: &Flags,
         file: Option<&Value>,
@@ -107,7 +106,7 @@ impl Orders {
         Ok(planner.orders)
     }
 
-    /// The same orders, with the restart of one app as a definition that can be edited.
+    /// The same requests, with the restart of one app converted to an editable definition.
     pub fn editable(&self) -> Orders {
         let mut orders = self.clone();
         if let [id] = &self.restart[..]
@@ -119,7 +118,7 @@ impl Orders {
         orders
     }
 
-    /// The app that is defined, if that is all.
+    /// The app's definition, if the change consists of exactly one.
     pub fn only_definition(&self) -> Option<&Arc<App>> {
         match &self.definitions[..] {
             [Change::Apps { apps, .. }] => match &apps[..] {
@@ -195,7 +194,7 @@ impl Planner<'_> {
                 (Some(before), Some(after)) if before.app.same_tasks(&after.app) => {}
                 _ => drop(orders.new_versions.insert(id)),
             }
-            // The scheduler lacks it if it has refused the deployment.
+            // The scheduler does not have the app if it rejected the deployment.
             if let Some(after) = &difference.after {
                 (orders.after).insert(difference.id.to_string(), App::clone(&after.app));
             }
@@ -221,13 +220,17 @@ impl Planner<'_> {
         if written(&change).is_none() {
             return Err("a rehearsal needs whole definitions, without scaleBy or version".into());
         }
-        // The rules for commands and variables can only be checked before these are removed.
+        // Validate commands and variables now, because they are removed below.
         self.ask(change.clone(), true)?;
         let mut named = Vec::new();
         change.each_app(&mut |app| {
             let program = app.take_program();
             let is_same = self.programs.and_then(|all| all.get(app.id.as_str())) == Some(&program);
-            let current = self.cluster.apps.get(app.id.as_str()).filter(|_| is_same);
+            let current = if is_same {
+                self.cluster.apps.get(app.id.as_str())
+            } else {
+                None
+            };
             let command = current.and_then(|service| service.app().program());
             app.set_program(command.unwrap_or(NEW_PROGRAM));
             named.push(app.id.clone());
@@ -259,7 +262,7 @@ impl Planner<'_> {
             self.orders.restart.push(app.id.to_string());
             return self.plan(Change::Restart(app.id.clone()), named);
         }
-        // The simulator tells how a program behaves by its command.
+        // The simulator identifies a program's behaviour by its command.
         let change = with_new_program(app);
         self.orders.definitions.push(change.clone());
         self.plan(change, named)

@@ -28,9 +28,9 @@ const NOW: Now = Now {
 /// A described app.
 pub struct Listed {
     pub app: App,
-    /// The number of instances that autoscaling has chosen.
+    /// The number of instances that autoscaling chose.
     pub scaled: Option<u32>,
-    /// By their ids.
+    /// The app's instances, by ID.
     pub instances: BTreeMap<String, Instance>,
 }
 
@@ -61,8 +61,8 @@ struct Adoption<'a> {
     hosts: &'a mut Hosts,
 }
 
-/// Gives `framework` its scheduler and its tasks. Returns the secrets that the apps name.
-pub fn apps(
+/// Adds the scheduler and its tasks to `framework`. Returns the secrets that the apps refer to.
+pub(crate) fn apps(
     framework: &mut Framework,
     apps: &[Listed],
     hosts: &mut Hosts,
@@ -206,8 +206,9 @@ impl Adoption<'_> {
                 }
             }
         }
-        // It must not take the offers of later apps: for an instance that has not fitted because
-        // it has a previous, smaller definition, or for further agents.
+        // This app must not take the offers meant for later apps. It could do so for an instance
+        // that did not fit because it runs a previous, smaller definition, or to run on more
+        // agents.
         let launched = self
             .services
             .app(&app.id)
@@ -215,7 +216,8 @@ impl Adoption<'_> {
         self.put(with_instances(launched))
     }
 
-    /// What is free on an agent. If the instances' ports are known, it has no others.
+    /// An offer of an agent's free resources. If the instances' ports are known, the offer contains
+    /// only those ports.
     fn offer(&self, agent_id: &AgentId, ports: &Resources, role: &Role) -> Arc<Offer> {
         let host = &self.hosts[agent_id];
         let mut resources = host.free.allocatable_to(role);

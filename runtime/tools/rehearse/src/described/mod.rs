@@ -1,5 +1,5 @@
-//! Makes an export of what 0.2.0 shows of a cluster: a copy of version 1, or the pages of its
-//! leader. Both have the keys of a master's pages, and the definitions under `apps` and `jobs`.
+//! Builds an export from what 0.2.0 shows of a cluster: a snapshot of version 1, or the pages of
+//! its leader. Both have the keys of a master's pages, and the definitions under `apps` and `jobs`.
 
 mod adopt;
 mod resources;
@@ -18,12 +18,12 @@ use tepui_formats::TaskIdParts;
 use tepui_services::PathId;
 use tepui_workload::SecretVersions;
 
-/// A description has no time, and nothing in it depends on one.
+/// An arbitrary time. A 0.2.0 snapshot has no timestamp, and nothing in it depends on one.
 const TAKEN_AT: Wall = Wall(1_767_225_600_000);
 
 type Hosts = BTreeMap<AgentId, Host>;
 
-/// The items of a list. Any other value has none.
+/// The items of a JSON array; empty for any other value.
 pub fn items(list: &Value) -> &[Value] {
     list.as_array().map_or(&[], Vec::as_slice)
 }
@@ -37,9 +37,11 @@ fn failure(error: impl ToString) -> String {
     error.to_string()
 }
 
+/// Converts a 0.2.0 snapshot to an export.
+///
 /// # Errors
-/// The first value that is invalid.
-pub fn export(copy: &Value) -> Result<Export, String> {
+/// If a value is invalid.
+pub(crate) fn export(copy: &Value) -> Result<Export, String> {
     let mut export = Export {
         taken_at: TAKEN_AT,
         gaps: [Gap::Described].into(),
@@ -62,7 +64,7 @@ pub fn export(copy: &Value) -> Result<Export, String> {
         let host = Host::of(agent, &id, port).map_err(|why| format!("agent {id}: {why}"))?;
         hosts.insert(id, host);
     }
-    // The apps come first, because only they need certain ports and reservations.
+    // Add the apps first, because only they require specific ports and reservations.
     let has = |things: &str, framework: &Value| {
         framework["id"].is_string() && framework["id"] == copy[things]["framework_id"]
     };
@@ -120,7 +122,7 @@ fn framework(page: &Value) -> Result<Framework, String> {
         roles: vec![Role::new(role.unwrap_or("*")).map_err(failure)?],
         failover_timeout: std::time::Duration::from_secs(604_800),
         checkpoint: true,
-        // Those of `tepui service`, which is the only framework that is simulated.
+        // The capabilities of `tepui service`, which is the only simulated framework.
         capabilities: Capabilities {
             partition_aware: true,
             multi_role: true,
@@ -182,7 +184,7 @@ fn listed_apps(
         instance.add_ports(text(&page["resources"]["ports"]));
         Some(())
     };
-    // A task that is being killed uses its resources, but is no instance.
+    // A task that is being killed still uses resources, but does not count as an instance.
     tasks
         .retain(|task| task["state"] == "TASK_KILLING" || adopt(task, text(&task["id"])).is_none());
     executors.retain(|executor| adopt(executor, text(&executor["executor_id"])).is_none());

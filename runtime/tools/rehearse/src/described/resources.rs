@@ -11,7 +11,7 @@ use tepui_core::resources::{
 use tepui_export::{Agent, AgentState};
 
 /// The numbers in an object such as `{"cpus": 4, "ports": "[1-2]"}`.
-pub fn amounts(object: &Value) -> Result<Vec<(&str, Scalar)>, String> {
+pub(crate) fn amounts(object: &Value) -> Result<Vec<(&str, Scalar)>, String> {
     let mut all = Vec::new();
     for (name, value) in object.as_object().into_iter().flatten() {
         if let Some(amount) = value.as_f64() {
@@ -38,7 +38,9 @@ fn full_amounts(list: &Value) -> Result<Vec<(&str, Scalar, bool)>, String> {
     let mut all = Vec::new();
     for item in items(list) {
         let is_usual = item["revocable"].is_null() && item["disk"]["source"].is_null();
-        if let Some(amount) = item["scalar"]["value"].as_f64().filter(|_| is_usual) {
+        if let Some(amount) = item["scalar"]["value"].as_f64()
+            && is_usual
+        {
             let amount = Scalar::from_f64(amount).map_err(failure)?;
             let is_volume = item["disk"]["persistence"].is_object();
             all.push((text(&item["name"]), amount, is_volume));
@@ -47,7 +49,8 @@ fn full_amounts(list: &Value) -> Result<Vec<(&str, Scalar, bool)>, String> {
     Ok(all)
 }
 
-/// A description does not tell dynamic reservations from static ones, so all are static at first.
+/// An agent's resources. A 0.2.0 snapshot does not distinguish dynamic from static reservations, so
+/// all start out static.
 pub struct Host {
     pub info: AgentInfo,
     /// With the reservations and volumes that the scheduler has made.
@@ -58,7 +61,7 @@ pub struct Host {
 }
 
 impl Host {
-    pub fn of(page: &Value, id: &AgentId, port: u16) -> Result<Host, String> {
+    pub(crate) fn of(page: &Value, id: &AgentId, port: u16) -> Result<Host, String> {
         let mut all = Vec::from_iter(ports(text(&page["resources"]["ports"])).iter().cloned());
         let mut idle_volumes = Vec::new();
         if page["unreserved_resources_full"].is_array() {
@@ -115,7 +118,7 @@ impl Host {
     }
 
     /// Takes what is free of a task's resources, the reserved ones first.
-    pub fn take(&mut self, wanted: &Value, role: &Role) -> Result<Resources, String> {
+    pub(crate) fn take(&mut self, wanted: &Value, role: &Role) -> Result<Resources, String> {
         let mut taken = ports(text(&wanted["ports"])).intersection(&self.free);
         self.use_up(&taken)?;
         for (name, amount) in amounts(wanted)? {
@@ -129,8 +132,14 @@ impl Host {
         Ok(taken.allocated_to(role))
     }
 
-    /// Ends the static reservation of an amount, so that the scheduler can make a dynamic one.
-    pub fn unreserve(&mut self, name: &str, amount: Scalar, role: &Role) -> Result<(), String> {
+    /// Removes the static reservation of an amount, so that the scheduler can reserve it
+    /// dynamically.
+    pub(crate) fn unreserve(
+        &mut self,
+        name: &str,
+        amount: Scalar,
+        role: &Role,
+    ) -> Result<(), String> {
         let reserved = self.take_scalar(name, amount, Some(role));
         let unreserved = Resource::new(ResourceKind::plain(name), reserved.value.clone());
         for all in [&mut self.total, &mut self.info.resources] {
@@ -148,7 +157,11 @@ impl Host {
         }
     }
 
-    pub fn apply(&mut self, operation: &ResourceOperation, role: &Role) -> Result<(), String> {
+    pub(crate) fn apply(
+        &mut self,
+        operation: &ResourceOperation,
+        role: &Role,
+    ) -> Result<(), String> {
         let operation = operation.unmarked(Some(role)).map_err(failure)?;
         let conversions = operation.conversions().map_err(failure)?;
         self.total = self.total.apply(&conversions).map_err(failure)?;
@@ -156,7 +169,7 @@ impl Host {
         Ok(())
     }
 
-    pub fn use_up(&mut self, used: &Resources) -> Result<(), String> {
+    pub(crate) fn use_up(&mut self, used: &Resources) -> Result<(), String> {
         self.free = (self.free.checked_sub(&used.unallocated())).map_err(failure)?;
         Ok(())
     }

@@ -17,7 +17,7 @@ fn web(cmd: &str) -> App {
     }
 }
 
-/// Its readiness check is never answered.
+/// An app whose readiness check never gets a response.
 fn never_ready() -> App {
     let mut web = web("never-ready");
     web.ports[0].name = Some("http".into());
@@ -136,7 +136,7 @@ fn waiting_work_can_take_the_quota_that_a_drain_frees() {
     export.operator.quotas.insert(sample::role(), quota);
     saved(&export).expect("--drain host0", 0, &["Fits."]);
     export.waiting = "cpus:1".parse::<Resources>().unwrap().quantities();
-    saved(&export).expect("--drain host0", 7, &["Work that waits"]);
+    saved(&export).expect("--drain host0", 7, &["Work that is waiting"]);
     let preview = Capacity::of(&export)
         .unwrap()
         .outage(&[agent_id(0)], Outage::Loss);

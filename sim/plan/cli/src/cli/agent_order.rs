@@ -14,11 +14,11 @@ use tepui_plan::churn::{Options, Point, Run, run_all};
 use tepui_render::say_part;
 use tepui_scenario::units::parse_seeds;
 
-/// The default budget of a run, for each machine and each second of `--mean`.
+/// The default budget of a run, in steps per machine and per second of `--mean`.
 const STEPS_EACH: u64 = 450;
 
-/// The fewest and the most machines that count for it. On a large cluster, steps take longer, and
-/// a few seconds already have thousands of launches.
+/// The range to which the number of machines is clamped for the budget. On a large cluster, steps
+/// take longer, and a few seconds already have thousands of launches.
 const SIZES: (usize, usize) = (500, 2000);
 
 #[derive(Debug, Args)]
@@ -33,8 +33,7 @@ pub(super) struct AgentOrders {
         default_value = "random,bestfit,fgd"
     )]
     orders: Vec<AgentOrder>,
-    /// The load: how much of all GPUs the running tasks would use, in percent, if every task found
-    /// a place.
+    /// The load: the percentage of all GPUs that running tasks would use if every task were placed.
     #[arg(
         long = "load",
         value_name = "PERCENT,..",
@@ -48,9 +47,14 @@ pub(super) struct AgentOrders {
     /// The mean run time of tasks, in seconds.
     #[arg(long, default_value_t = 300)]
     mean: u64,
-    /// How long a task waits before it is given up and counts as failed, in seconds.
-    #[arg(long, default_value_t = 30)]
-    patience: u64,
+    /// How long a task may wait before it counts as failed, in seconds.
+    #[arg(
+        long = "patience",
+        visible_alias = "timeout",
+        value_name = "SECONDS",
+        default_value_t = 30
+    )]
+    timeout: u64,
     /// The seeds to simulate, from A to B, both included.
     #[arg(long, value_name = "A..B", value_parser = parse_seeds, default_value = "1..1")]
     seeds: RangeInclusive<u64>,
@@ -70,13 +74,13 @@ pub(super) fn run(arguments: &AgentOrders, session: &Session<'_>) -> Done {
                     frameworks: arguments.frameworks,
                     load_percent: *load_percent,
                     mean_s: arguments.mean,
-                    patience_s: arguments.patience,
+                    timeout_s: arguments.timeout,
                     seed,
                 });
             }
         }
     }
-    // Several loads or seeds are a study, which runs in full.
+    // Runs with several loads or seeds are a study, and get no default budget.
     if runs.len() == arguments.orders.len() {
         let size = (workload.machines.len().clamp(SIZES.0, SIZES.1) * runs.len()) as u64;
         session
@@ -91,7 +95,7 @@ pub(super) fn run(arguments: &AgentOrders, session: &Session<'_>) -> Done {
     let headline = Headline {
         verdict: compared.verdict(),
         baseline: compared.baseline(),
-        notes: read.doubts,
+        notes: read.warnings,
         next: vec![steps::replay(&arguments.input)],
     };
     session.answer(Answer {

@@ -1,4 +1,4 @@
-//! Flags.
+//! The subcommands of `tepui plan`.
 
 use super::agent_order::AgentOrders;
 use super::compact::Compact;
@@ -22,44 +22,44 @@ pub(super) struct Arguments {
 pub(super) enum Command {
     /// Run a workload through placement policies and compare them.
     ///
-    /// JSON: `policy`, `seed`, `arrivals` (what was run); `failed` (tasks without a place);
-    /// `allocated_gpu_milli` (what the others took, in thousandths of a GPU); `f_count` (the last
-    /// fragments, in milli times the number of typical tasks: an integer); `loads` (by load in
-    /// percent: `alloc_pct` and `frag_pct` of all GPUs, `frag_idle_pct` of idle ones).
+    /// JSON: `policy`, `seed`, `arrivals` (what was run); `failed` (unplaced tasks);
+    /// `allocated_gpu_milli` (used by the placed tasks, in thousandths of a GPU); `f_count` (the
+    /// final fragmentation, in milli times the number of typical tasks: an integer); `loads` (by
+    /// load in percent: `alloc_pct` and `frag_pct` of all GPUs, `frag_idle_pct` of idle ones).
     ///
-    /// On the page, lines are named at their right ends, and their shade spans all seeds. The
-    /// colours suit the colour-blind, and are dashed when used again. The dotted line is all that
-    /// was requested: where a policy leaves it, tasks begin to find no place.
+    /// In the HTML report, lines are labelled at their right ends, and the shaded band spans all
+    /// seeds. The colours are colour-blind safe, and a reused colour is dashed. The dotted line is
+    /// the total requested: where a policy falls below it, tasks stop fitting.
     Replay(Replay),
-    /// How many more tasks of each shape fit, and what runs out first.
+    /// Show how many more tasks of each shape fit, and which resource runs out first.
     ///
-    /// JSON: `fits` (all that was wanted); `fit_more` (how many really fit); `by_totals` (how many
-    /// the sums promise); `mix_more_pct`, `mix_more_tasks` (by how much all kinds can grow
-    /// together; null if some wait already, or on a very large cluster), `mix_bound_pct` (its
-    /// proven bound); `orders_tried` (in vain; null if all fits or no order helps); `runs_out` (on
-    /// how many machines each resource is the first to lack); `would_take_one_more` (machines,
-    /// after all were placed); `obstacles` (the resources, reservations, constraints and limits
-    /// that keep one more off the others, and off how many); `missing` (by resource: on how many
-    /// machines, on how many it `alone` is in the way, how much more is needed at `least` and at
-    /// the `median`).
+    /// JSON: `fits` (whether all requested tasks fit); `fit_more` (how many really fit);
+    /// `by_totals` (how many the sums of free resources suggest); `mix_more_pct`, `mix_more_tasks`
+    /// (by how much all kinds can grow together; null if some tasks are already waiting, or on a
+    /// very large cluster), `mix_bound_pct` (its proven bound); `orders_tried` (without success;
+    /// null if everything fits or no order helps); `runs_out` (on how many machines each resource
+    /// runs out first); `would_take_one_more` (machines, after all tasks were placed); `obstacles`
+    /// (the resources, reservations, constraints and limits that block one more task, and on how
+    /// many machines); `missing` (by resource: on how many machines, on how many it `alone` blocks
+    /// the task, how much more is needed at `least` and at the `median`).
     Fit(Fit),
-    /// How much of the free resources is useless for the workload's tasks, by machine.
+    /// Show how much of the free resources the workload's tasks cannot use, by machine.
     ///
     /// JSON: `idle`, `stranded`; `frag_gpu_milli`, `frag_pct`, `frag_idle_pct`, `f_count`
-    /// (fragments, as in replay); `kinds` (the tasks that count, and on how many machines one more
+    /// (fragments, as in replay); `kinds` (the tasks considered, and on how many machines one more
     /// fits); `groups` (sums by attribute and kind of machine); `machines` (the worst).
     Fragmentation(Fragmentation),
-    /// How many machines a workload needs, which could be switched off now, and which moves of
-    /// tasks free the most.
+    /// Show how many machines a workload needs, which could be switched off now, and which task
+    /// moves free the most.
     ///
-    /// JSON: `tasks`, `allow_pending` (how many of them may lack a place); `machines` (needed, by
-    /// seed) with their `median` and `p90` (by the nearest rank); `bound` (no fewer are enough),
-    /// `bound_by` (its proof). With --drain: `drainable`, `drainable_alone`, `drainable_at_most`
-    /// (with any plan), `moves`, `cost`, `freed`; `spare` to `spare_at_most` (how many of the
-    /// others may then fail, any one of them). With --moves: `groups`, `benefit`, `cost`, `before`
-    /// and `after` (computed anew from the moved tasks), `violations_after` (spread), `places`
-    /// (room), `moves_at_least` (both). With either: `violations`. With --survive:
-    /// `outcome`, as in what-if.
+    /// JSON: `tasks`, `allow_pending` (how many of them may stay unplaced); `machines` (needed, by
+    /// seed) with their `median` and `p90` (nearest rank); `bound` (a lower bound), `bound_by` (its
+    /// proof). With --drain: `drainable`, `drainable_alone`, `drainable_at_most` (with any plan),
+    /// `moves`, `cost`, `freed`; `spare` to `spare_at_most` (how many of the remaining machines
+    /// could fail, one at a time). With --moves: `groups`, `benefit`, `cost`, `before` and `after`
+    /// (recomputed from the moved tasks), `violations_after` (goal spread), `places` (goal room),
+    /// `moves_at_least` (both goals). With either flag: `violations`. With --survive: `outcome`, as
+    /// in what-if.
     Compact(Compact),
     /// The cheapest mix of machine types for a workload, now and as it grows.
     ///

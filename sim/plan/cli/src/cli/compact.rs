@@ -23,7 +23,7 @@ use tepui_plan::place::usual_policies;
 use tepui_render::say_part;
 use tepui_scenario::units::parse_seeds;
 
-/// The load that stands for all arrivals. No user gives a percentage this high.
+/// The load value that means all arrivals. Users never pass a percentage this high.
 const ALL: u32 = u32::MAX;
 
 /// The seeds if the user names none.
@@ -32,7 +32,7 @@ const SEEDS: RangeInclusive<u64> = 1..=11;
 /// The default budget for each seed and policy.
 const STEPS_EACH: u64 = 130_000_000;
 
-/// The most applications to name whose constraints are given up.
+/// The most applications that are listed as having their constraints ignored.
 const GIVEN_UP_MAX: usize = 8;
 
 #[derive(Debug, Args)]
@@ -43,8 +43,8 @@ pub(super) struct Compact {
     /// default, all arrivals are used.
     #[arg(long, value_name = "PERCENT")]
     load: Option<u32>,
-    /// The placement policies. By default FirstFit, or another policy if FirstFit does not find a
-    /// place for all tasks.
+    /// The placement policies. By default FirstFit, or another policy if FirstFit cannot place all
+    /// tasks.
     #[arg(long, value_delimiter = ',', value_name = "P,..")]
     policy: Vec<Policy>,
     /// The seeds to try, from A to B, both included. Each seed removes machines in another order.
@@ -69,8 +69,8 @@ impl Compact {
         self.seed.map_or(seeds, |seed| seed..=seed)
     }
 
-    /// Whether the question is what of a running cluster could be switched off. That is the answer
-    /// to --drain, unless flags ask for something that it does not have.
+    /// Whether to report which machines of a running cluster could be switched off, as --drain
+    /// does. False if a flag requests something that --drain does not support.
     fn is_about_now(&self, given: &Given) -> bool {
         let random = self.seeds.is_some() || self.seed.is_some();
         let other = random || self.load.is_some() || self.policy.len() > 1;
@@ -115,13 +115,13 @@ pub(super) fn run(arguments: &Compact, session: &Session<'_>) -> Done {
         measure,
         daemons,
         notes,
-        mut doubts,
+        mut warnings,
     } = Source::workload(given)?;
     let mut soft = None;
-    doubts.extend(uneven);
+    warnings.extend(uneven);
     if let Some(which) = arguments.soft() {
         let (softer, applications) = soften(&workload, which, &daemons);
-        doubts.extend(given_up(&workload.constraints, &applications));
+        warnings.extend(given_up(&workload.constraints, &applications));
         workload = softer;
         soft = Some(applications.len());
     }
@@ -139,7 +139,7 @@ pub(super) fn run(arguments: &Compact, session: &Session<'_>) -> Done {
     };
     let tries = (seeds.len() * arguments.policy.len().max(1)) as u64;
     session.budget.by_default(STEPS_EACH.saturating_mul(tries));
-    let found = try_policies(arguments, &workload, (&seeds, &session.budget), compaction);
+    let found = try_policies(arguments, &workload, &seeds, &session.budget, compaction);
     let compacted = Compacted {
         machines: workload.machines.len(),
         load: arguments.load,
@@ -148,7 +148,7 @@ pub(super) fn run(arguments: &Compact, session: &Session<'_>) -> Done {
         is_cut_short: session.budget.has_ended(),
     };
     let fits = !found.needed.is_empty();
-    let line = |needed| line(needed, (arguments.load, soft), &seeds);
+    let line = |needed| line(needed, arguments.load, soft, &seeds);
     let (mut headline, lines) = match fits {
         true => (
             headline(arguments, &compacted),
@@ -156,7 +156,7 @@ pub(super) fn run(arguments: &Compact, session: &Session<'_>) -> Done {
         ),
         false => too_few(arguments, &found, workload.machines.len()),
     };
-    headline.notes = found.note().into_iter().chain(doubts).collect();
+    headline.notes = found.note().into_iter().chain(warnings).collect();
     headline.next.extend(repair);
     session.answer(Answer {
         headline,
@@ -174,10 +174,9 @@ pub(super) fn run(arguments: &Compact, session: &Session<'_>) -> Done {
 
 /// The policies that were tried.
 struct Tried {
-    /// How many machines are needed with each policy that finds a place for all tasks.
+    /// How many machines are needed with each policy that places all tasks.
     needed: Vec<Needed>,
-    /// The other policies, and how many tasks they leave without a place even if all machines are
-    /// used.
+    /// The other policies, and how many tasks they leave unplaced even on all machines.
     short: Vec<(Policy, usize)>,
     /// How many tasks there are.
     tasks: usize,
@@ -185,25 +184,25 @@ struct Tried {
 }
 
 impl Tried {
-    /// A sentence about the policies that do not find a place for all tasks.
+    /// A sentence about the policies that cannot place all tasks.
     fn note(&self) -> Option<String> {
         let instead = self.needed.first()?.policy;
         (!self.short.is_empty()).then(|| {
             format!(
-                "Not all tasks have a place if they are placed by {}. With --policy {instead} they \
-                 have.",
+                "Not all tasks fit if they are placed by {}. With --policy {instead} they do.",
                 joined(self.short.iter().map(|(one, _)| one), " or by ")
             )
         })
     }
 }
 
-/// Tries the policies that the user named, or the default. If none of them finds a place for all
-/// tasks, the usual ones are tried until one does.
+/// Tries the policies that the user named, or the default. If none of them places all tasks, the
+/// standard policies are tried until one does.
 fn try_policies<'w>(
     arguments: &Compact,
     workload: &Workload,
-    (seeds, budget): (&[u64], &Budget),
+    seeds: &[u64],
+    budget: &Budget,
     compaction: impl Fn(Policy) -> Compaction<'w>,
 ) -> Tried {
     let has_gpus = workload.gpu_milli() > 0;
@@ -239,7 +238,7 @@ fn try_policies<'w>(
     tried
 }
 
-/// The answer when no policy finds a place for all tasks on all machines.
+/// The result when no policy can place all tasks, even on all machines.
 fn too_few(arguments: &Compact, tried: &Tried, machines: usize) -> (Headline, Vec<Value>) {
     let least = tried.short.iter().min_by_key(|(_, pending)| *pending);
     let (policy, pending) = least.copied().expect("a policy was tried");
@@ -337,7 +336,7 @@ pub(super) enum SoftName {
     All,
 }
 
-fn line(needed: &Needed, (load, soft): (Option<u32>, Option<usize>), seeds: &[u64]) -> Value {
+fn line(needed: &Needed, load: Option<u32>, soft: Option<usize>, seeds: &[u64]) -> Value {
     let by = needed.bound.and_then(|bound| bound.by);
     json!({
         "policy": needed.policy.to_string(),

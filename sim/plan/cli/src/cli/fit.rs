@@ -2,7 +2,7 @@
 
 use super::outputs::{Outputs, quoted};
 use super::session::{Answer, Done, Session};
-use super::source::{Filled, Filling, Needs, Source, doubts};
+use super::source::{Filled, Filling, Needs, Source, warnings};
 use super::steps;
 use crate::report::fit::Fitted;
 use crate::report::{Headline, Step, fit as report};
@@ -15,15 +15,14 @@ use std::sync::Arc;
 use tepui_core::placement::{Dimension, Lacks};
 use tepui_plan::PlanError;
 use tepui_plan::cluster::{Demand, ModelNames, Workload, shape_in_words};
-use tepui_plan::fit::{self, Cause, Found, Headroom, explain, place_all};
+use tepui_plan::fit::{self, Cause, FitResult, Headroom, explain, place_all};
 use tepui_plan::grow::{mix_left, usual_steps};
 use tepui_plan::input::{Given, Platform, Wanted};
 use tepui_render::{say, say_part};
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Exit status: 0 all that was wanted fits, 1 bad flags or input, 2 it does \
-                        not."
+    after_help = "Exit status: 0 all requested tasks fit, 1 bad flags or input, 2 they do not fit."
 )]
 pub(super) struct Fit {
     #[command(flatten)]
@@ -36,7 +35,7 @@ pub(super) struct Fit {
     /// A shape that should fit: `cpus=1.5,mem=2048,disk=100,ports=1,gpus=0.5,count=10`, and
     /// optionally `model=A|B`, `role=web`, `app=shop`, `constraint=hostname:UNIQUE`. May be given
     /// more than once: shapes with a count must fit together. Each shape without a count is then
-    /// tried alone in the room that is left. By default, each shape of the workload's tasks is
+    /// tried alone in the remaining capacity. By default, each shape of the workload's tasks is
     /// tried alone.
     #[arg(long = "shape", value_name = "SHAPE")]
     shapes: Vec<Wanted>,
@@ -63,11 +62,11 @@ pub(super) fn run(arguments: &Fit, session: &Session<'_>) -> Done {
         None => arguments.shapes.clone(),
     };
     if wanted.is_empty() {
-        return show_all(arguments, session, (&given, &filled), baseline);
+        return show_all(arguments, session, &given, &filled, baseline);
     }
     let unknown = arguments.shapes.iter();
     let unknown = Vec::from_iter(unknown.filter_map(|one| unknown_owner(one, &given)));
-    given.doubts.splice(0..0, unknown);
+    given.warnings.splice(0..0, unknown);
     let snapshot = &mut filled.snapshot;
     let machines = snapshot.machines.len();
     let mut models = ModelNames(std::mem::take(&mut snapshot.models));
@@ -78,17 +77,16 @@ pub(super) fn run(arguments: &Fit, session: &Session<'_>) -> Done {
         &arguments.role,
         &mut models,
         &session.budget,
-    )
-    .map_err(PlanError::Mismatch)?;
+    )?;
     // The answer and the suggested commands repeat what the user wrote.
     for (found, wanted) in found.iter_mut().zip(wanted) {
         found.wanted = wanted;
     }
-    let fits = found.iter().all(Found::fits);
+    let fits = found.iter().all(FitResult::fits);
     let headline = Headline {
         verdict: explain::verdict(&found),
         baseline,
-        notes: doubts(&given, snapshot),
+        notes: warnings(&given, snapshot),
         next: next(arguments, &found),
     };
     let shapes: Vec<Fitted> = found.iter().map(fitted).collect();
@@ -111,7 +109,8 @@ pub(super) fn run(arguments: &Fit, session: &Session<'_>) -> Done {
     })
 }
 
-/// A note if a shape names an owner of pods that is not there, and so gets none of its rules.
+/// A warning if a shape names a pod owner that does not exist, so that no owner's rules apply to
+/// it.
 fn unknown_owner(wanted: &Wanted, given: &Given) -> Option<String> {
     let name = &*wanted.application;
     let running = given.snapshot.running.iter().map(|one| &one.task);
@@ -126,19 +125,20 @@ fn unknown_owner(wanted: &Wanted, given: &Given) -> Option<String> {
     ))
 }
 
-/// Suggests commands: how to make room if something does not fit, otherwise a further question.
-fn next(arguments: &Fit, found: &[Found]) -> Vec<Step> {
+/// Suggests commands: how to free capacity if something does not fit, otherwise a follow-up
+/// question.
+fn next(arguments: &Fit, found: &[FitResult]) -> Vec<Step> {
     let Fit { input, filling, .. } = arguments;
     let Some(short) = found.iter().find(|found| !found.fits()) else {
         return vec![steps::lose_any("the cluster", input, filling)];
     };
     let mut next = Vec::new();
-    // `compact --moves` makes room for amounts of resources, but does not consider rules.
+    // `compact --moves` frees amounts of resources, but does not consider rules.
     if !short.has_rules {
         let shape = quoted(&short.wanted.without_rules().flag());
         let compact = input.command("compact", Some(filling));
         let moves = format!("{compact} --moves 20 --for-shape {shape}");
-        next.push(Step::new("Make room by moving tasks", moves));
+        next.push(Step::new("Free capacity by moving tasks", moves));
     }
     let all = found.iter().map(|found| Wanted {
         role: Arc::clone(&found.role),
@@ -178,7 +178,8 @@ fn class(workload: &Workload, headroom: &Headroom) -> Value {
 fn show_all(
     arguments: &Fit,
     session: &Session<'_>,
-    (given, filled): (&Given, &Filled),
+    given: &Given,
+    filled: &Filled,
     baseline: String,
 ) -> Done {
     let (Fit { input, filling, .. }, workload) = (arguments, &given.workload());
@@ -192,7 +193,7 @@ fn show_all(
         true => mix_left(snapshot, &policies, seeded, &session.budget),
         false => None,
     };
-    // There is one instance of a daemon on each host, so that no more are ever wanted.
+    // Skip daemons: they run once on each host, so more instances are never needed.
     let usual = all
         .iter()
         .filter(|one| !daemons.contains(&one.demand.application));
@@ -215,7 +216,7 @@ fn show_all(
         headline: Headline {
             verdict: report.verdict(),
             baseline,
-            notes: doubts(given, snapshot),
+            notes: warnings(given, snapshot),
             next: vec![steps::fragmentation(input, Some(filling))],
         },
         fits: true,
@@ -276,7 +277,7 @@ fn by_name(causes: &BTreeMap<Cause, usize>) -> BTreeMap<String, usize> {
     named.collect()
 }
 
-fn fitted(found: &Found) -> Fitted {
+fn fitted(found: &FitResult) -> Fitted {
     let shape = &found.wanted.shape;
     Fitted {
         shape: match &*found.wanted.application {
@@ -307,7 +308,7 @@ fn name(cause: Cause) -> &'static str {
     }
 }
 
-fn line(found: &Found) -> Value {
+fn line(found: &FitResult) -> Value {
     let Wanted { shape, count, .. } = &found.wanted;
     let why = &found.why;
     let obstacles: Map<String, Value> = why
@@ -343,7 +344,7 @@ fn line(found: &Found) -> Value {
     })
 }
 
-fn print(found: &Found) {
+fn print(found: &FitResult) {
     say::sentence(&explain::headline(found));
     for line in explain::obstacles(found) {
         say::sentence(&format!("  {line}"));

@@ -2,7 +2,7 @@
 
 use super::outputs::Outputs;
 use super::session::{Answer, Done, Session};
-use super::source::{Filling, Source, doubts};
+use super::source::{Filling, Source, warnings};
 use super::steps;
 use crate::report::fragmentation::{Fragmented, OfMachine};
 use crate::report::{Headline, Step, words::percent};
@@ -52,7 +52,7 @@ pub(super) fn run(arguments: &Fragmentation, session: &Session<'_>) -> Done {
         f_count += fragment;
         let model = workload.models_text(machine.capacity.model);
         let fragment_milli = fragment as f64 / count;
-        let found = OfMachine::new(machine, &model, (&free, fragment_milli), stranded);
+        let found = OfMachine::new(machine, &model, &free, fragment_milli, stranded);
         machines.push(found);
     }
     let fragmented = Fragmented {
@@ -64,7 +64,7 @@ pub(super) fn run(arguments: &Fragmentation, session: &Session<'_>) -> Done {
     let headline = Headline {
         verdict: fragmented.verdict(),
         baseline: input.baseline(&given, filling, &filled),
-        notes: doubts(&given, snapshot),
+        notes: warnings(&given, snapshot),
         next: next_steps(arguments, workload.gpu_milli() > 0),
     };
     session.answer(Answer {
@@ -72,7 +72,7 @@ pub(super) fn run(arguments: &Fragmentation, session: &Session<'_>) -> Done {
         fits: true,
         inputs: &|| input.described(&workload, &given.notes),
         report: &|| fragmented.report(),
-        json: &|| vec![answer((filled.policy, filling.load), &fragmented, f_count)],
+        json: &|| vec![answer(filled.policy, filling.load, &fragmented, f_count)],
         details: &|| {
             say::sentence(&fragmented.concentration());
             fragmented.main_reason().inspect(|why| say::sentence(why));
@@ -84,7 +84,7 @@ pub(super) fn run(arguments: &Fragmentation, session: &Session<'_>) -> Done {
 
 fn next_steps(arguments: &Fragmentation, has_gpus: bool) -> Vec<Step> {
     let mut next = Vec::new();
-    // Moves are found for fragments of GPUs.
+    // The suggested moves reduce GPU fragments, so they only apply to clusters with GPUs.
     if has_gpus {
         let compact = arguments.input.command("compact", Some(&arguments.filling));
         let what = "Find the moves that make the most of it useful";
@@ -94,7 +94,7 @@ fn next_steps(arguments: &Fragmentation, has_gpus: bool) -> Vec<Step> {
     next
 }
 
-fn answer((policy, load): (Policy, Option<u32>), found: &Fragmented<'_>, f_count: i64) -> Value {
+fn answer(policy: Policy, load: Option<u32>, found: &Fragmented<'_>, f_count: i64) -> Value {
     let all = found.sum();
     let has = all.has[stranded::GPUS];
     let idle = all.idle[stranded::GPUS];
@@ -146,12 +146,12 @@ fn kind(kind: &Kind) -> Value {
     })
 }
 
-/// Sums of integers, as integers.
+/// Converts a sum of integers to a JSON integer.
 fn whole(sum: f64) -> Value {
     Value::from(sum as i64)
 }
 
-/// Cpus and GPUs in milli, memory and disk in MiB.
+/// Amounts by resource name: cpus and GPUs in thousandths, memory and disk in MiB.
 fn by_resource(amounts: [Value; stranded::COUNT]) -> Map<String, Value> {
     let names = RESOURCES.iter().map(|name| (*name).to_owned());
     names.zip(amounts).collect()

@@ -2,7 +2,7 @@
 
 use super::outputs::{Outputs, quoted};
 use super::session::{Answer, Done, Session};
-use super::source::{Filling, Needs, Source, doubts};
+use super::source::{Filling, Needs, Source, warnings};
 use super::steps;
 use crate::report::grow::Grown;
 use crate::report::{Headline, Step};
@@ -51,8 +51,8 @@ pub(super) struct Grow {
     #[arg(long, value_name = "PERCENT", default_value_t = 0,
           value_parser = clap::value_parser!(i64).range(0..=99))]
     headroom: i64,
-    /// Leave room for more tasks of this shape: `cpus=8,mem=65536,count=10`, with the same keys as
-    /// in `plan fit --shape`. May be given more than once: the room must be enough for all of them
+    /// Keep capacity free for more tasks of this shape: `cpus=8,mem=65536,count=10`, with the same
+    /// keys as in `plan fit --shape`. May be given more than once: all shapes must then fit
     /// together.
     #[arg(long, value_name = "SHAPE")]
     headroom_shape: Vec<Wanted>,
@@ -60,7 +60,8 @@ pub(super) struct Grow {
     pub(super) outputs: Outputs,
 }
 
-/// The default budget: so many steps for each machine, of at least and at most so many machines.
+/// The default budget: the steps per machine, and the range to which the number of machines is
+/// clamped.
 const STEPS: (u64, u64, u64) = (160_000, 900, 5_000);
 
 pub(super) fn run(arguments: &Grow, session: &Session<'_>) -> Done {
@@ -70,8 +71,8 @@ pub(super) fn run(arguments: &Grow, session: &Session<'_>) -> Done {
     let grows = arguments.growth != "0%" || arguments.headroom > 0;
     let needs = Needs::Purchase { grows };
     let mut given = input.given_for(needs, session.ask, filling.policy)?;
-    // Place all arrivals together, on the present machines and on those that are bought. To place
-    // some of them before anything is bought would waste room.
+    // Place all arrivals together, on existing and purchased machines. Placing some of them before
+    // the purchase would waste capacity.
     let pending = input.coming(&given, filling)?;
     let mut snapshot = given.snapshot.clone();
     let workload = given.workload();
@@ -79,16 +80,16 @@ pub(super) fn run(arguments: &Grow, session: &Session<'_>) -> Done {
         &arguments.types,
         &mut snapshot,
         given.platform,
-        &mut given.doubts,
+        &mut given.warnings,
     )?;
     if given.platform == Platform::Kubernetes {
-        given.doubts.extend(as_nodes(&mut types, &snapshot));
+        given.warnings.extend(as_nodes(&mut types, &snapshot));
     }
     (snapshot.machines.iter_mut()).for_each(|one| one.price_milli = price_of(one, &types));
     let headroom = arguments.headroom(&given, &mut snapshot)?;
     let moments: Vec<Moment> = read_growth(&arguments.growth)?;
     // Include the types that can be bought: they may have GPUs, models and attributes that no
-    // present machine has.
+    // existing machine has.
     let mut all = snapshot.clone();
     all.machines.extend(types.iter().map(MachineType::machine));
     let models = all.machines.iter().map(|one| one.capacity.model);
@@ -119,7 +120,7 @@ pub(super) fn run(arguments: &Grow, session: &Session<'_>) -> Done {
         headline: Headline {
             verdict: grown.verdict(),
             baseline: grown.baseline(),
-            notes: doubts(&given, &all),
+            notes: warnings(&given, &all),
             next: next.chain(arguments.next(&grown, &workload)).collect(),
         },
         fits: grown.failed.is_none() && grown.best.plan.left_out.is_empty(),
@@ -133,8 +134,9 @@ pub(super) fn run(arguments: &Grow, session: &Session<'_>) -> Done {
     })
 }
 
-/// Makes types like the nodes that they become: with the label of their type, and with what a
-/// present node of that type leaves to pods. Returns a note about the types that no node has.
+/// Adjusts types to match the Kubernetes nodes that they become: adds the type label, and uses the
+/// allocatable resources of an existing node of that type. Returns a note about types without such
+/// a node.
 fn as_nodes(types: &mut [MachineType], snapshot: &Snapshot) -> Option<String> {
     let mut unknown = Vec::new();
     for kind in types {
@@ -169,7 +171,8 @@ fn as_nodes(types: &mut [MachineType], snapshot: &Snapshot) -> Option<String> {
 }
 
 impl Grow {
-    /// All answers, and a better plan with another policy than the user's.
+    /// Computes all results, and a better plan with another policy than the user's, if there is
+    /// one.
     fn search<'a>(
         &self,
         question: &Question<'_>,
@@ -186,8 +189,8 @@ impl Grow {
         others.retain(|policy| !asked.contains(policy));
         let found = best(question, &asked, orders, moments);
         let rank = found.as_ref().map_or((usize::MAX, i64::MAX), Best::rank);
-        let goes_on = || !question.budget.has_ended();
-        let better = !others.is_empty() && rank != (0, 0) && goes_on();
+        let should_continue = || !question.budget.has_ended();
+        let better = !others.is_empty() && rank != (0, 0) && should_continue();
         let better = better.then(|| best(question, &others, orders, moments).ok());
         let mut grown = Grown {
             machines: question.snapshot.machines.len(),
@@ -208,7 +211,7 @@ impl Grow {
             // With a given order, each task gets the place that its policy chooses.
             _ if self.input.has_order() || grown.failed.is_some() => {}
             (0, price) => {
-                if price > 0 && goes_on() {
+                if price > 0 && should_continue() {
                     grown.moved = after_moves(question, grown.best.policy, moments, price);
                 }
                 grown.exchange = exchange(question, &asked, moments, price);
@@ -262,7 +265,7 @@ impl Grow {
         (grown.machines > 0).then(|| self.examine(grown, workload))
     }
 
-    /// Suggests a command that examines the present machines.
+    /// Suggests a command that examines the existing machines.
     fn examine(&self, grown: &Grown<'_>, workload: &Workload) -> Step {
         let filling = Filling {
             policy: Some(grown.best.policy),
@@ -285,13 +288,13 @@ impl Grow {
             );
         }
         if grown.failed.is_some() {
-            return Step::new("See what is in the way on the machines that are there", fit);
+            return Step::new("See what is blocking on the existing machines", fit);
         }
         steps::lose_any("the cluster as it is", &self.input, &filling)
     }
 
-    /// The room that `--headroom` and `--headroom-shape` keep free. The constraints of the shapes
-    /// are added to the snapshot.
+    /// The capacity that `--headroom` and `--headroom-shape` keep free. The constraints of the
+    /// shapes are added to the snapshot.
     fn headroom(&self, given: &Given, snapshot: &mut Snapshot) -> Result<Headroom, PlanError> {
         let mut models = ModelNames(std::mem::take(&mut snapshot.models));
         let shapes: Vec<Wanted> = self

@@ -4,10 +4,10 @@ mod agent_order;
 mod args;
 mod compact;
 mod fit;
+mod fix;
 mod fragmentation;
 mod generate;
 mod grow;
-mod mend;
 mod outputs;
 mod own_apps;
 mod rearrange;
@@ -45,7 +45,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, ask: Ask<'_>) -> ExitC
         Ok(arguments) => arguments,
         Err(error) => {
             let _ = error.print();
-            // Help goes to standard output and is no failure.
+            // Help goes to standard output, and is not a failure.
             let code = if error.use_stderr() { EXIT_BAD } else { 0 };
             return ExitCode::from(code);
         }
@@ -55,7 +55,8 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, ask: Ask<'_>) -> ExitC
         outputs.command = typed;
         session::Session::start(ask, outputs)
     };
-    // Each session ends with its arm, so that no progress is shown after an error.
+    // Each session is dropped at the end of its match arm, so that no progress is shown after an
+    // error.
     let result = match &arguments.command {
         Command::Replay(flags) => replay::run(flags, &start(&flags.outputs)),
         Command::Fit(flags) => fit::run(flags, &start(&flags.outputs)),
@@ -69,7 +70,8 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, ask: Ask<'_>) -> ExitC
     match result {
         Ok(code) => code,
         Err(error) => {
-            // An error continues on lines that are indented. Other breaks come from names.
+            // Indented lines continue an error message. Any other line break comes from a name in
+            // the input.
             let text = error.to_string().replace("\n\n  ", "\n  ");
             let lines: Vec<_> = text.split("\n  ").map(tepui_render::plain).collect();
             eprintln!("tepui plan: {}", lines.join("\n  "));

@@ -14,8 +14,8 @@ pub(super) struct Outputs {
     /// Print JSON only: one object on each line.
     #[arg(long, help_heading = "Reports")]
     pub(super) json: bool,
-    /// End a search with its best answer after so many steps, or seconds such as `30s`. The same
-    /// steps give the same answer.
+    /// Stop a search with its best result after this many steps, or after a time such as `30s`. The
+    /// same number of steps gives the same result.
     #[arg(long, value_name = "STEPS|SECONDSs", help_heading = "Reports")]
     pub(super) budget: Option<Limit>,
     /// Write the report as a single HTML file with pictures and tables.

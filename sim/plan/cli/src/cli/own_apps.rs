@@ -1,4 +1,4 @@
-//! The verdict of `what-if` about Tepui's own apps, from the calculation of their scheduler.
+//! The verdict of `what-if` for Tepui's own apps, computed with their scheduler's placement logic.
 
 use super::verdict::{EXIT_CANNOT_TELL, Evidence, Verdict};
 use crate::report::Headline;
@@ -24,8 +24,8 @@ struct OwnApps {
     worst: Option<(String, Vec<Shortfall>)>,
     failed: usize,
     /// The first loss without a verdict.
-    doubt: Option<(String, Uncertainty)>,
-    /// Such as `any one host`.
+    uncertainty: Option<(String, Uncertainty)>,
+    /// The name of the losses, such as `any one host`.
     name: String,
     /// Whether no other framework has tasks, so that the simulation adds nothing.
     decides: bool,
@@ -41,11 +41,11 @@ pub(super) struct Any<'a> {
 /// The verdict of the simulation and of the scheduler's calculation together.
 pub(super) struct Outcome {
     pub(super) verdict: Verdict,
-    is_in_doubt: bool,
+    is_uncertain: bool,
 }
 
 impl Outcome {
-    /// Also corrects the headline.
+    /// Combines both verdicts, and corrects the headline accordingly.
     pub(super) fn of(
         given: &Given,
         (changes, any): (&Changes, Any<'_>),
@@ -54,11 +54,11 @@ impl Outcome {
     ) -> Result<Outcome, PlanError> {
         let mut outcome = Outcome {
             verdict: evidence.verdict(),
-            is_in_doubt: false,
+            is_uncertain: false,
         };
         if let Some(own) = OwnApps::judge(given, changes, any)? {
             outcome.verdict = own.amend(headline, outcome.verdict);
-            outcome.is_in_doubt = own.is_in_doubt(evidence.wants_sample && !evidence.is_strict);
+            outcome.is_uncertain = own.is_uncertain(evidence.wants_sample && !evidence.is_strict);
         }
         let gaps = given.export.iter().flat_map(|one| &one.export.gaps);
         let mut unknown = gaps.filter(|gap| matches!(gap, Gap::NotRecorded(_) | Gap::HiddenApps));
@@ -69,7 +69,7 @@ impl Outcome {
         {
             headline.verdict = format!("Cannot tell. {gap}");
             outcome.verdict = Verdict::CannotTell;
-            outcome.is_in_doubt = true;
+            outcome.is_uncertain = true;
         }
         Ok(outcome)
     }
@@ -77,7 +77,7 @@ impl Outcome {
     /// See [`Evidence::status`].
     pub(super) fn status(&self, evidence: &Evidence<'_>, usual: ExitCode) -> ExitCode {
         match self.verdict {
-            Verdict::CannotTell if self.is_in_doubt => ExitCode::from(EXIT_CANNOT_TELL),
+            Verdict::CannotTell if self.is_uncertain => ExitCode::from(EXIT_CANNOT_TELL),
             Verdict::CannotTell => evidence.status(usual),
             Verdict::Survives | Verdict::DoesNotSurvive => usual,
         }
@@ -85,7 +85,8 @@ impl Outcome {
 }
 
 impl OwnApps {
-    /// `None` without an export, or if more than losses changes the cluster that it describes.
+    /// Checks the apps against the losses. `None` if there is no export, or if the changes include
+    /// more than losses.
     fn judge(given: &Given, changes: &Changes, any: Any<'_>) -> Result<Option<OwnApps>, PlanError> {
         let losses = Changes {
             lose: changes.lose.clone(),
@@ -108,7 +109,7 @@ impl OwnApps {
         let mut own = OwnApps {
             worst: None,
             failed: 0,
-            doubt: None,
+            uncertainty: None,
             name: match any.field {
                 Some(field) if any.times == 1 => format!("any one {field}"),
                 Some(field) => format!("any {} of {field}", any.times),
@@ -133,7 +134,7 @@ impl OwnApps {
                 return Ok(Some(own));
             }
             if capacity.is_spent() {
-                own.doubt
+                own.uncertainty
                     .get_or_insert((own.name.clone(), Uncertainty::TooLarge));
                 return Ok(Some(own));
             }
@@ -144,8 +145,8 @@ impl OwnApps {
         let missing = |all: &[Shortfall]| all.iter().map(|one| one.missing).sum::<usize>();
         match verdict {
             tepui_capacity::Verdict::Fits => {}
-            tepui_capacity::Verdict::CannotTell(doubt) => {
-                self.doubt.get_or_insert((loss, doubt));
+            tepui_capacity::Verdict::CannotTell(uncertainty) => {
+                self.uncertainty.get_or_insert((loss, uncertainty));
             }
             tepui_capacity::Verdict::DoesNotFit(shortfalls) => {
                 self.failed += 1;
@@ -165,8 +166,9 @@ impl OwnApps {
             Verdict::DoesNotSurvive
         } else if has_failed && !self.decides {
             return simulated;
-        } else if let Some((loss, doubt)) = &self.doubt {
-            headline.verdict = format!("Cannot tell whether the apps survive {loss}. {doubt}");
+        } else if let Some((loss, uncertainty)) = &self.uncertainty {
+            headline.verdict =
+                format!("Cannot tell whether the apps survive {loss}. {uncertainty}");
             Verdict::CannotTell
         } else if self.decides && simulated != Verdict::Survives {
             headline.verdict = format!("The cluster survives the loss of {}.", self.name);
@@ -183,9 +185,9 @@ impl OwnApps {
         verdict
     }
 
-    /// Whether a loss has no verdict for another reason than a sample that the user has asked for.
-    fn is_in_doubt(&self, wants_sample: bool) -> bool {
-        match &self.doubt {
+    /// Whether a loss has no verdict, for any reason other than a sample that the user requested.
+    fn is_uncertain(&self, wants_sample: bool) -> bool {
+        match &self.uncertainty {
             Some((_, Uncertainty::TooLarge)) => !wants_sample,
             Some(_) => true,
             None => false,

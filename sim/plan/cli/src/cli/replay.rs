@@ -17,7 +17,7 @@ use tepui_plan::replay::{ReplayPolicy, Replayed, replay, replay_offers};
 use tepui_render::{Cell, Table, say, say_part};
 use tepui_scenario::units::parse_seeds;
 
-/// About how many steps of a budget a policy takes for one task.
+/// The approximate number of budget steps that a policy needs to place one task.
 const ARRIVAL_STEPS: u64 = 200;
 
 #[derive(Debug, Args)]
@@ -100,7 +100,7 @@ pub(super) fn run(arguments: &Replay, session: &Session<'_>) -> Done {
     let headline = Headline {
         verdict: compared.verdict(),
         baseline: compared.summary(),
-        notes: read.doubts,
+        notes: read.warnings,
         next: vec![steps::fragmentation(&arguments.input, None)],
     };
     session.answer(Answer {

@@ -1,5 +1,4 @@
-//! The path that all commands take: the budget of their searches, progress, and the answer in all
-//! its forms.
+//! What all commands share: the search budget, progress output, and the result in all its formats.
 
 use super::outputs::Outputs;
 use crate::report::{Headline, Report, words::count};
@@ -45,10 +44,10 @@ impl FromStr for Limit {
     }
 }
 
-/// What a command found. Only the forms that the flags ask for are made.
+/// The result of a command. Only the formats that the flags request are generated.
 pub(super) struct Answer<'a> {
     pub(super) headline: Headline,
-    /// Whether all that was wanted fits.
+    /// Whether all requested tasks fit.
     pub(super) fits: bool,
     /// The name of each input, and what it holds.
     pub(super) inputs: &'a dyn Fn() -> Vec<(String, String)>,
@@ -63,7 +62,8 @@ pub(super) struct Session<'a> {
     pub(super) ask: Ask<'a>,
     pub(super) budget: Budget,
     pub(super) outputs: Outputs,
-    /// The thread that shows progress and keeps the time. It ends when the sender is dropped.
+    /// The thread that shows progress and enforces the time limit. It exits when the sender is
+    /// dropped.
     watcher: Cell<Option<(Sender<()>, JoinHandle<()>)>>,
 }
 
@@ -76,8 +76,8 @@ impl<'a> Session<'a> {
         };
         budget.tell("reading");
         let (watch, (sender, done)) = (budget.watch(), channel());
-        let goes_on = move |time| done.recv_timeout(time) == Err(RecvTimeoutError::Timeout);
-        let watcher = thread::spawn(move || watch_over(&watch, time, goes_on));
+        let should_continue = move |time| done.recv_timeout(time) == Err(RecvTimeoutError::Timeout);
+        let watcher = thread::spawn(move || watch_over(&watch, time, should_continue));
         Session {
             ask,
             budget,
@@ -161,8 +161,9 @@ fn add_headline(headline: &Headline, object: &mut Value) {
     object["next"] = next.collect();
 }
 
-/// Shows progress, and ends the search after `time`. `goes_on` waits, and says if the work goes on.
-fn watch_over(watch: &Watch, mut time: Duration, goes_on: impl Fn(Duration) -> bool) {
+/// Shows progress, and stops the search after `time`. `should_continue` waits, and returns
+/// whether the work is still running.
+fn watch_over(watch: &Watch, mut time: Duration, should_continue: impl Fn(Duration) -> bool) {
     let began = Instant::now();
     let on_terminal = std::io::stderr().is_terminal();
     // A terminal shows one line that changes; a log gets a line each time.
@@ -171,7 +172,7 @@ fn watch_over(watch: &Watch, mut time: Duration, goes_on: impl Fn(Duration) -> b
     } else {
         ("", "\n")
     };
-    while goes_on(PROGRESS_EVERY.min(time.saturating_sub(began.elapsed()))) {
+    while should_continue(PROGRESS_EVERY.min(time.saturating_sub(began.elapsed()))) {
         if began.elapsed() >= time {
             watch.stop();
             time = Duration::MAX;

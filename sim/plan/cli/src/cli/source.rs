@@ -19,14 +19,14 @@ use tepui_plan_readers::{Document, Inputs};
 
 /// How arrivals are placed before the cluster is examined.
 #[derive(Clone, Copy, Debug, Args)]
-#[command(next_help_heading = "What is to come")]
+#[command(next_help_heading = "Arriving tasks")]
 pub(super) struct Filling {
     /// Place arrivals until they have requested this much of all GPUs, in percent. By default, all
     /// arrivals are placed.
     #[arg(long, value_name = "PERCENT")]
     pub(super) load: Option<u32>,
-    /// The policy that places arrivals. By default FirstFit, or the policy that finds a place for
-    /// the most of them.
+    /// The policy that places arrivals. By default FirstFit, or the policy that places the most of
+    /// them.
     #[arg(long)]
     pub(super) policy: Option<Policy>,
     /// The seed for the order of arrivals, if there is no --order.
@@ -73,16 +73,16 @@ pub(super) struct Source {
     #[arg(long, value_name = "FILE")]
     cluster: Vec<PathBuf>,
     /// A live cluster: host:port[,host:port..] of any masters, zk://host:port/path, or a name from
-    /// `tepui context`. Without a value, the cluster that other commands ask.
+    /// `tepui context`. Without a value, the cluster that other commands use by default.
     #[arg(long, value_name = "MASTERS", alias = "master", alias = "context", num_args = 0..=1,
           default_missing_value = "")]
     from: Option<String>,
-    /// A file with a master's answer to /state, /slaves or /roles; may be given once for each.
+    /// A file with a master's response to /state, /slaves or /roles; may be given once for each.
     #[arg(long = "state", value_name = "FILE")]
     states: Vec<PathBuf>,
 }
 
-/// What a question needs to know of a cluster.
+/// Which information about a cluster a command requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Needs {
     /// Only what is free.
@@ -102,8 +102,8 @@ pub(super) struct Read {
     pub(super) daemons: Daemons,
     /// How the input was interpreted.
     pub(super) notes: Vec<String>,
-    /// What may make an answer wrong.
-    pub(super) doubts: Vec<String>,
+    /// Warnings about what may make a result wrong.
+    pub(super) warnings: Vec<String>,
 }
 
 /// A cluster after its arrivals were placed.
@@ -113,7 +113,7 @@ pub(super) struct Filled {
     pub(super) pending: Vec<Task>,
     /// The policy that placed the other arrivals.
     pub(super) policy: Policy,
-    /// Whether they make room for each other, because the policy alone found no place for all.
+    /// Whether tasks were rearranged, because the policy alone could not place all of them.
     pub(super) together: bool,
 }
 
@@ -198,7 +198,7 @@ impl Source {
     }
 
     /// Reads the cluster and its arrivals. The running applications in a YAML file are placed by
-    /// `policy`, or by the first usual policy that finds a place for all of them.
+    /// `policy`, or by the first standard policy that places all of them.
     pub(super) fn given(&self, ask: Ask<'_>, policy: Option<Policy>) -> Result<Given, PlanError> {
         self.given_for(Needs::Tasks, ask, policy)
     }
@@ -215,7 +215,7 @@ impl Source {
             attributes: self.attributes.clone(),
             out_of_use: self.out_of_use.clone(),
         };
-        // An order has positions in the whole list.
+        // An order file refers to positions in the whole list, so finished tasks must be kept.
         if needs == Needs::History || self.has_order() {
             mapping.keep_ended_tasks();
         }
@@ -239,8 +239,12 @@ impl Source {
             yaml: &yaml,
         };
         let given = inputs.read()?;
-        // Doubts are printed with the answer.
-        for note in given.notes.iter().filter(|one| !given.doubts.contains(one)) {
+        // Skip warnings here, because they are printed with the result.
+        for note in given
+            .notes
+            .iter()
+            .filter(|one| !given.warnings.contains(one))
+        {
             eprintln!("tepui plan: {}", tepui_render::plain(note));
         }
         Ok(given)
@@ -259,7 +263,7 @@ impl Source {
                     together: false,
                 }),
                 Some(_) => Err(PlanError::Mismatch(
-                    "--load needs tasks that are to come: --tasks, or arrivals in --cluster".into(),
+                    "--load requires arriving tasks: --tasks, or arrivals in --cluster".into(),
                 )),
             };
         }
@@ -287,7 +291,7 @@ impl Source {
                 best = other;
             }
         }
-        // With a given order or load, the question is what a policy makes of it.
+        // With a given order or load, the user wants the result of the policy alone.
         if best.pending.is_empty() || self.order.is_some() || filling.load.is_some() {
             return Ok(best);
         }
@@ -323,11 +327,11 @@ impl Source {
         Source::workload(self.given_for(Needs::History, ask, None)?)
     }
 
-    /// The same from what was read before.
+    /// Like [`Source::read`], for an input that was already read.
     pub(super) fn workload(given: Given) -> Result<Read, PlanError> {
         let workload = given.workload();
         if workload.tasks.is_empty() {
-            let text = "there are no tasks to place: --tasks is needed with --nodes";
+            let text = "there are no tasks to place: --nodes requires --tasks";
             return Err(PlanError::Mismatch(text.to_owned()));
         }
         let measure = workload.measure();
@@ -335,7 +339,7 @@ impl Source {
             workload,
             measure,
             daemons: given.daemons(),
-            doubts: doubts(&given, &given.snapshot),
+            warnings: warnings(&given, &given.snapshot),
             notes: given.notes,
         })
     }
@@ -358,7 +362,7 @@ impl Source {
         inputs.extend(files(self.order.as_slice(), "the order of arrivals"));
         inputs.extend(files(&self.cluster, &both));
         inputs.extend(self.from.iter().map(|from| (from.clone(), both.clone())));
-        inputs.extend(files(&self.states, "what a master answered"));
+        inputs.extend(files(&self.states, "a master's responses"));
         if inputs.len() == 1 && self.nodes.is_empty() {
             inputs[0].1 = both;
         }
@@ -390,8 +394,7 @@ impl Source {
     }
 }
 
-/// The cluster with all tasks that have room on some machine, if there is a placement for all of
-/// them.
+/// The cluster with all tasks that fit on some machine, if they can all be placed together.
 fn together(
     given: &Given,
     pending: &[Task],
@@ -420,12 +423,12 @@ fn together(
     })
 }
 
-/// What a reader of an answer needs to consider: parts of the input that were not understood,
-/// constraints on attributes that no machine of the snapshot has, and per-host daemons.
-pub(super) fn doubts(given: &Given, snapshot: &Snapshot) -> Vec<String> {
-    let mut doubts = Vec::from_iter(given.unmodelled.sentence(given.platform));
-    doubts.extend_from_slice(&given.doubts);
-    doubts.extend(unmatched(&snapshot.constraints, &snapshot.machines));
-    doubts.extend(given.daemons().sentence());
-    doubts
+/// Warnings for the result: parts of the input that were not understood, constraints on attributes
+/// that no machine has, and per-host daemons.
+pub(super) fn warnings(given: &Given, snapshot: &Snapshot) -> Vec<String> {
+    let mut warnings = Vec::from_iter(given.unmodelled.sentence(given.platform));
+    warnings.extend_from_slice(&given.warnings);
+    warnings.extend(unmatched(&snapshot.constraints, &snapshot.machines));
+    warnings.extend(given.daemons().sentence());
+    warnings
 }

@@ -6,23 +6,23 @@ use crate::report::Step;
 use tepui_plan::input::Wanted;
 
 pub(super) fn replay(input: &Source) -> Step {
-    let what = "See which policy finds places for the most tasks";
+    let what = "See which policy places the most tasks";
     Step::new(what, input.command("replay", None))
 }
 
 pub(super) fn fragmentation(input: &Source, filling: Option<&Filling>) -> Step {
-    let what = "See what is idle but of no use, and where";
+    let what = "See what is idle but unusable, and where";
     Step::new(what, input.command("fragmentation", filling))
 }
 
-/// `cluster` is how the sentence names the cluster.
+/// Suggests simulating the loss of any machine. `cluster` is what the sentence calls the cluster.
 pub(super) fn lose_any(cluster: &str, input: &Source, filling: &Filling) -> Step {
     let what = format!("See whether {cluster} survives the loss of any machine");
     let command = input.command("what-if", Some(filling));
     Step::new(what, format!("{command} --lose-any host"))
 }
 
-/// The command that finds the cheapest machines with room for these tasks.
+/// The command that finds the cheapest machines with capacity for these tasks.
 pub(super) fn buy(input: &Source, filling: &Filling, tasks: &[Wanted]) -> String {
     let mut command = input.command("grow", Some(filling)) + " --types types.yaml";
     for wanted in tasks {

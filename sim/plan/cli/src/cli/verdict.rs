@@ -20,7 +20,7 @@ pub(super) enum Verdict {
     CannotTell,
 }
 
-/// What a verdict rests on.
+/// The evidence for a verdict.
 pub(super) struct Evidence<'a> {
     /// Whether the cluster survived in every simulation.
     pub(super) survived: bool,
@@ -45,7 +45,7 @@ impl Evidence<'_> {
 
     /// The exit status. `usual` is the one that only says whether all simulations were survived.
     pub(super) fn status(&self, usual: ExitCode) -> ExitCode {
-        // Existing scripts rely on status 0 for a sample that they ask for, and for notes.
+        // Existing scripts rely on status 0 for a requested sample, and for unmodelled rules.
         let is_unexpected = self.sample().is_some() && !self.wants_sample;
         if self.verdict() == Verdict::CannotTell && (self.is_strict || is_unexpected) {
             return ExitCode::from(EXIT_CANNOT_TELL);
@@ -67,7 +67,7 @@ impl Evidence<'_> {
         }
     }
 
-    /// `9 of 100 tried`, unless all possible losses were.
+    /// A phrase such as `9 of 100 tried`; `None` if all possible losses were tried.
     fn sample(&self) -> Option<String> {
         let losses = self.losses?;
         let possible = match usize::try_from(losses.possible) {

@@ -1,10 +1,10 @@
 //! `tepui plan what-if`
 
-use super::mend::{Mend, Run};
+use super::fix::{Fix, Run};
 use super::outputs::Outputs;
 use super::own_apps::{Any, Outcome};
 use super::session::{self, Done, Session};
-use super::source::{Filled, Filling, Source, doubts};
+use super::source::{Filled, Filling, Source, warnings};
 use super::verdict::{Evidence, Verdict};
 use crate::report::what_if::{Futures, sentences, tables};
 use crate::report::{Headline, Step, words::first_of};
@@ -65,8 +65,7 @@ pub(super) struct WhatIf {
     /// Lose these machines, all at once: `rack=r1`, `host=NAME`; may be given more than once.
     #[arg(long, value_name = "FIELD=VALUE")]
     lose: Vec<Loss>,
-    /// Lose each `host`, or each value of an attribute such as `rack` or `zone`, one after the
-    /// other.
+    /// Lose each `host`, or each value of an attribute such as `rack` or `zone`, one at a time.
     #[arg(long, value_name = "FIELD", conflicts_with = "lose")]
     lose_any: Option<String>,
     /// With --lose-any: how many of them are lost together.
@@ -198,9 +197,9 @@ pub(super) fn run(arguments: &WhatIf, session: &Session<'_>) -> Done {
     let (changes, answers) = simulate(&simulator, &futures, seeds, &settings)?;
     let survives = answers.iter().all(|answer| answer.survives);
     let unsure = with_unsure(snapshot, &futures, arguments.lose_any.as_deref());
-    let mut doubt = check_unsure(&unsure, &simulator, survives, seeds, &settings)?;
+    let mut uncertainty = check_unsure(&unsure, &simulator, survives, seeds, &settings)?;
     let left_out = futures.len().saturating_sub(answers.len());
-    note_left_out(left_out, &mut doubt, &mut how);
+    note_left_out(left_out, &mut uncertainty, &mut how);
     let mut runs: Vec<Run<'_>> = changes.into_iter().zip(&answers).collect();
     let best_cases = best_cases(&simulator, &runs)?;
     let futures = Futures {
@@ -211,17 +210,17 @@ pub(super) fn run(arguments: &WhatIf, session: &Session<'_>) -> Done {
     };
     let evidence = arguments.evidence(survives, losses.as_ref(), &given);
     let mut headline = Headline {
-        verdict: evidence.headline(&futures.verdict()) + &doubt,
+        verdict: evidence.headline(&futures.verdict()) + &uncertainty,
         baseline: input.baseline(&given, filling, &filled),
-        notes: doubts(&given, snapshot),
+        notes: warnings(&given, snapshot),
         next: Vec::new(),
     };
     match futures.worst().filter(|_| !survives) {
         Some(worst) => {
             runs.sort_by_key(|(_, one)| (!std::ptr::eq(*one, worst), one.survives));
-            let mend = Mend::find(&simulator, &given, &runs, &best_cases, &settings)?;
-            headline.notes.extend(mend.notes());
-            headline.next = mend.steps(input, filling, &session.outputs);
+            let fix = Fix::find(&simulator, &given, &runs, &best_cases, &settings)?;
+            headline.notes.extend(fix.notes());
+            headline.next = fix.steps(input, filling, &session.outputs);
         }
         None => headline.next = vec![lose_more(arguments, losses.as_ref(), session)],
     }
@@ -251,10 +250,10 @@ pub(super) fn run(arguments: &WhatIf, session: &Session<'_>) -> Done {
     Ok(outcome.status(&evidence, status))
 }
 
-fn note_left_out(left_out: usize, doubt: &mut String, how: &mut String) {
+fn note_left_out(left_out: usize, uncertainty: &mut String, how: &mut String) {
     if left_out > 0 {
         let losses = by_number(&left_out, "loss was", "losses were");
-        *doubt += &format!(" The budget ended before {left_out} more {losses} simulated.");
+        *uncertainty += &format!(" The budget ended before {left_out} more {losses} simulated.");
         let were = by_number(&left_out, "was", "were");
         *how += &format!("; {left_out} of them {were} not simulated");
     }
@@ -333,19 +332,19 @@ fn check_unsure(
     }
     let which = first_of(&unsure.hosts, 1, |more| format!(" and {more} more"));
     let field = Vec::from_iter(unsure.fields.iter().copied()).join(" or ");
-    let doubt = format!("{field} of {which} is missing, or spelt in another way");
+    let uncertainty = format!("{field} of {which} is missing, or spelt in another way");
     if !survives {
-        return Ok(format!(" It may be worse: the {doubt}."));
+        return Ok(format!(" It may be worse: the {uncertainty}."));
     }
     let (_, answers) = simulate(simulator, &unsure.futures, seeds, settings)?;
     if answers.iter().all(|answer| answer.survives) {
         return Ok(format!(
-            " The {doubt}; it also survives if they are lost too."
+            " The {uncertainty}; it also survives if they are lost too."
         ));
     }
     Err(PlanError::Mismatch(format!(
-        "no verdict: the {doubt}. The cluster survives only if they are not lost too. Give every \
-         machine its {field}; a spreadsheet saves a merged cell only in its first line"
+        "no verdict: the {uncertainty}. The cluster survives only if they are not lost too. \
+         Give every machine its {field}; a spreadsheet saves a merged cell only in its first line"
     )))
 }
 
@@ -364,7 +363,7 @@ pub(super) fn simulate<'a>(
     let usual = first..=first.saturating_add(SEEDS - 1);
     for seed in seeds.cloned().unwrap_or(usual) {
         for future in &chosen {
-            // The budget only ends the search for worse cases: to survive, all runs are needed.
+            // The budget only stops the search for worse cases. Proving survival requires all runs.
             if failed > 0 && simulator.budget.has_ended() {
                 return Ok(runs.into_iter().unzip());
             }

@@ -89,20 +89,21 @@ impl Compared<'_> {
             return String::new();
         };
         format!(
-            "Tasks of the list come and go on {} machines under the core's own allocator, which \
-             {} frameworks with a role each are offered agents by, a cycle a second. Tasks run \
-             {} s in the mean; a launch has failed when the task waited {} s. GPUs are whole, as \
-             agents offer them: who wants a share of one takes one. The load is what the GPUs of \
-             all tasks would come to if all found a place, in percent of the cluster's; figures \
-             are means over four mean running times after two to warm up. Fragments are idle GPUs \
-             of no use to the typical tasks (Weng et al., ATC 2023). The spread of shares says by \
-             how much the largest dominant share among frameworks that wait for something is \
-             above the smallest: an order that harmed fairness would raise it. All invariants of \
-             the allocator, those of its shares among them, held each time they were checked.{}",
+            "Tasks from the list start and finish on {} machines. The master's own allocator \
+             offers agents to {} frameworks, each with its own role, in one cycle per second. \
+             Tasks run for {} s on average; a launch fails once the task has waited {} s. Agents \
+             offer whole GPUs, so a task that requests part of a GPU takes a whole one. The load \
+             is the GPUs that all tasks would use if all were placed, in percent of the \
+             cluster's GPUs. Figures are averaged over four mean run times, after a warm-up of \
+             two. Fragments are idle GPUs that typical tasks cannot use (Weng et al., ATC 2023). \
+             The spread of shares is the difference between the largest and the smallest \
+             dominant share among frameworks with waiting tasks: an order that harmed fairness \
+             would raise it. All invariants of the allocator, including those of its shares, \
+             held each time they were checked.{}",
             self.machines,
             options.frameworks,
             options.mean_s,
-            options.patience_s,
+            options.timeout_s,
             self.cut_short()
         )
     }

@@ -16,7 +16,7 @@ impl<T: Copy> Columns<T> {
         }
     }
 
-    /// Adds a column at the right.
+    /// Appends a column.
     pub(crate) fn with<C: Into<Cell>>(mut self, header: &str, cell: impl Fn(T) -> C) -> Self {
         self.headers.push(header.to_owned());
         for (item, cells) in &mut self.rows {

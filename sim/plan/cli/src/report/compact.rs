@@ -122,8 +122,8 @@ impl Compacted<'_> {
             None => "All tasks".to_owned(),
         };
         let until = match best.allow_pending {
-            0 => "as long as all of them find a place".to_owned(),
-            pending => format!("as long as at most {} find no place", count(pending)),
+            0 => "as long as all of them fit".to_owned(),
+            pending => format!("as long as at most {} stay unplaced", count(pending)),
         };
         report.summary = vec![format!(
             "{load}, {} of them, are placed repeatedly on fewer of {}, {until}. Machines are \

@@ -69,15 +69,15 @@ impl Headroom<'_> {
             return "The cluster is full: not one more task of any kind fits.".to_owned();
         }
         let kinds = match room == all {
-            true => "there is room for every kind of task".to_owned(),
+            true => "there is capacity for every kind of task".to_owned(),
             false => format!(
-                "there is room for {} of {} kinds of tasks",
+                "there is capacity for {} of {} kinds of tasks",
                 count(room),
                 count(all)
             ),
         };
         let Some(mix) = self.mix else {
-            return format!("By itself, {kinds}.");
+            return format!("For each kind alone, {kinds}.");
         };
         let bound = mix.bound.filter(|bound| *bound > mix.percent);
         let bound =
@@ -86,10 +86,10 @@ impl Headroom<'_> {
             0 if mix.bound == Some(mix.percent) => {
                 "Not even a little more of every kind fits together.".to_owned()
             }
-            0 => "No room was found for a little more of every kind together.".to_owned(),
+            0 => "No placement was found for a little more of every kind together.".to_owned(),
             tasks => format!(
                 "{} in your usual mix: {} % more of every kind.",
-                counted(tasks, "more task has room", "more tasks have room"),
+                counted(tasks, "more task fits", "more tasks fit"),
                 number(mix.percent as f64, 0)
             ),
         };
@@ -109,7 +109,7 @@ impl Headroom<'_> {
             counted(self.shapes.len(), "shape of task", "shapes of tasks"),
             match self.shapes.iter().any(|shape| shape.wanted.is_some()) {
                 true => ": all that have a count together, and each of the others beside them",
-                false => ", each by itself",
+                false => ", each alone",
             }
         )];
         let fit = sum(|s| s.fit_more);
@@ -126,7 +126,7 @@ impl Headroom<'_> {
             .filter_map(|s| Some((s, s.wanted? - s.fit_more)));
         for (shape, missing) in short.filter(|(_, missing)| *missing > 0) {
             text.push(format!(
-                "{}: there is room for {} of {}, and none for {}.",
+                "{}: there is capacity for {} of {}, and none for {}.",
                 shape.shape,
                 count(shape.fit_more),
                 count(shape.wanted.unwrap_or(0)),

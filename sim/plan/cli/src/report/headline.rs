@@ -61,7 +61,7 @@ pub struct Placed {
     /// The seed of the random order in which the tasks were placed; `None` if the input has an
     /// order.
     pub seed: Option<u64>,
-    /// Whether they make room for each other, because the policy alone found no place for all.
+    /// Whether tasks were rearranged, because the policy alone could not place all of them.
     pub together: bool,
 }
 

@@ -26,18 +26,18 @@ pub(super) struct Outcome<'a> {
     pub(super) survives: bool,
     /// How many more tasks wait in the simulation: the median and the most.
     pub(super) waits: (usize, usize),
-    /// How few need to wait; `None` if that is unknown.
+    /// The fewest tasks that must wait; `None` if that is unknown.
     pub(super) best: Option<&'a BestCase>,
 }
 
 /// What decides whether tasks wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Reason {
-    /// At least and at most so many have no place, whatever is done.
+    /// The lower and upper bound for the number of tasks that cannot be placed in any way.
     NoPlace(usize, usize),
-    /// There is a place for all if so many running tasks are moved.
+    /// All tasks can be placed if this many running tasks are moved.
     Moves(usize),
-    /// There is a place for all if they are placed well.
+    /// All tasks can be placed in the right order.
     Order,
     /// Something else, such as a quota.
     Other,
@@ -261,7 +261,11 @@ fn names(outcomes: &[&Outcome<'_>]) -> String {
         .enumerate()
         .map(|(number, one)| {
             let rest = field.and_then(|field| one.lost.strip_prefix(field));
-            rest.filter(|_| number > 0).unwrap_or(&one.lost).to_owned()
+            match rest {
+                // Only the first name keeps its field.
+                Some(value) if number > 0 => value.to_owned(),
+                _ => one.lost.clone(),
+            }
         })
         .collect();
     if outcomes.len() > NAMES_MAX {

@@ -1,4 +1,4 @@
-//! Reports on moves that free resources, make room or repair constraints.
+//! Reports on moves that free resources, free capacity for specific tasks, or repair constraints.
 
 use super::figure::lines;
 use super::rearrange::{MOVE, cells};
@@ -67,13 +67,13 @@ pub fn room_verdict(made: &RoomMade) -> String {
     let placed = made.places.iter().flatten().count();
     let moves = made.moves.len();
     let all = counted(made.places.len(), "task", "tasks");
-    let have = format!("There is room for {} of {all}", count(placed));
+    let have = format!("There is capacity for {} of {all}", count(placed));
     match moves {
-        _ if made.places.is_empty() => "No task waits for room.".to_owned(),
+        _ if made.places.is_empty() => "No task is waiting for capacity.".to_owned(),
         0 if placed == made.places.len() => format!("{have} without any move."),
-        0 => format!("{have}, and no move was found that makes more."),
+        0 => format!("{have}, and no move was found that frees more."),
         _ => format!(
-            "{have} after {}; {}. Without moves there is room for {}.",
+            "{have} after {}; {}. Without moves there is capacity for {}.",
             counted(moves, "move", "moves"),
             proven(moves, made.least),
             count(made.at_once)
@@ -81,7 +81,7 @@ pub fn room_verdict(made: &RoomMade) -> String {
     }
 }
 
-/// Moves that free GPUs or whole machines, or make room for more tasks.
+/// Moves that free GPUs, whole machines, or capacity for more tasks.
 #[derive(Clone, Copy, Debug)]
 pub struct Moved<'a> {
     /// The cluster.
@@ -107,7 +107,7 @@ impl Moved<'_> {
     #[must_use]
     pub fn verdict(&self) -> String {
         let what = match self.goal {
-            Goal::Fragments => "GPUs that were of no use to the tasks that come".to_owned(),
+            Goal::Fragments => "GPUs that the arriving tasks could not use".to_owned(),
             Goal::Machines => "agents without tasks".to_owned(),
             Goal::Headroom(shape) => format!("more tasks of {}", shape_in_words(&shape)),
         };
@@ -138,9 +138,10 @@ impl Moved<'_> {
             Cell::from(figures.empty_machines)
         });
         if let Goal::Headroom(shape) = self.goal {
-            row(format!("room for {}", shape_in_words(&shape)), &|figures| {
-                Cell::from(figures.headroom.unwrap_or(0))
-            });
+            row(
+                format!("capacity for {}", shape_in_words(&shape)),
+                &|figures| Cell::from(figures.headroom.unwrap_or(0)),
+            );
         }
         table
     }

@@ -219,15 +219,15 @@ impl Emptied<'_> {
         first.into_iter().chain(blocked).collect()
     }
 
-    /// For a sentence: how many moves only make room on machines that stay on. Empty if there are
-    /// none.
+    /// A phrase about how many moves only free capacity on machines that stay on. Empty if there
+    /// are none.
     fn making_room(&self) -> String {
         let moves = self.drained.moves.iter();
         let stays = |step: &&Move| !self.drained.machines[step.from].together;
         match moves.filter(stays).count() {
             0 => String::new(),
             moves => format!(
-                " ({} of them to make room on machines that stay on)",
+                " ({} of them to free capacity on machines that stay on)",
                 count(moves)
             ),
         }
@@ -313,7 +313,7 @@ impl Emptied<'_> {
         let idle = self.idle();
         let off = self.drained.freed.machines;
         let kinds = [
-            "run on",
+            "stay on",
             "off once their tasks are moved",
             "off now, nothing runs there",
         ];

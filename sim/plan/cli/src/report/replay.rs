@@ -156,7 +156,7 @@ impl Compared<'_> {
     #[must_use]
     pub fn summary(&self) -> String {
         format!(
-            "{} with {} GPUs; {}; {} placed one after another; {} of each policy.",
+            "{} with {} GPUs; {}; {} placed one at a time; {} of each policy.",
             counted(self.machines, "machine", "machines"),
             number(self.gpu_milli as f64 / 1000.0, 0),
             counted(self.policies.len(), "policy", "policies"),
@@ -202,13 +202,13 @@ impl Compared<'_> {
             .collect();
         if failed.len() == 1 {
             let left = number(least.0, 0);
-            let tasks = tepui_core::words::by_number(&left, "task finds", "tasks find");
-            return format!("{left} {tasks} no place under {}.", least.1);
+            let tasks = tepui_core::words::by_number(&left, "task is", "tasks are");
+            return format!("{left} {tasks} left unplaced under {}.", least.1);
         }
         if best.len() == failed.len() {
             return format!(
-                "It makes no difference here which policy places the tasks: {} to {} find no \
-                 place.",
+                "It makes no difference here which policy places the tasks: {} to {} are left \
+                 unplaced.",
                 number(least.0, 0),
                 number(most.0, 0)
             );
@@ -252,12 +252,12 @@ impl Compared<'_> {
             Some((load, ranked)) if ranked.len() > 1 => {
                 let name = |(policy, share)| format!("{policy} {} %", number(share, 1));
                 format!(
-                    "Up to a load of {up_to} % all tasks find a place under every policy. \
-                     Allocated at {load} %: {}.",
+                    "Up to a load of {up_to} % all tasks fit under every policy. Allocated at \
+                     {load} %: {}.",
                     joined(ranked.into_iter().map(name), ", ")
                 )
             }
-            _ => format!("Up to a load of {up_to} % all tasks find a place."),
+            _ => format!("Up to a load of {up_to} % all tasks fit."),
         };
         let title = "Allocated GPUs, by how many were asked for";
         let labels = [title, LOAD, "allocated, % of all GPUs"];
@@ -278,8 +278,8 @@ impl Compared<'_> {
                 .to_owned(),
         };
         format!(
-            "Tasks come one after another and stay; what does not fit when it comes is not tried \
-             again.{band}"
+            "Tasks arrive one at a time and keep running; a task that does not fit on arrival is \
+             not retried.{band}"
         )
     }
 
@@ -301,7 +301,7 @@ impl Compared<'_> {
             Figure::new(name, reading, [&title, LOAD, y], shape)
         };
         Part {
-            heading: "How much is idle and of no use".to_owned(),
+            heading: "How much is idle but unusable".to_owned(),
             text: vec![
                 "A fragment is an idle part of a GPU that the tasks which usually come cannot use, \
                  because too little of the GPU, of the cpus, or of the other GPUs beside it is \
@@ -354,19 +354,19 @@ impl Compared<'_> {
         rows.sort_by(|left, right| left.values[0].total_cmp(&right.values[0]));
         let reading = match (rows.first(), rows.last()) {
             (Some(least), Some(most)) if rows.len() > 1 => format!(
-                "Of {} tasks {} find no place under {}, and {} under {}.",
+                "Of {} tasks, {} are left unplaced under {}, and {} under {}.",
                 count(self.arrivals()),
                 number(least.values[0], 0),
                 least.name,
                 number(most.values[0], 0),
                 most.name
             ),
-            _ => "Tasks that found no place when they came.".to_owned(),
+            _ => "Tasks that did not fit on arrival.".to_owned(),
         };
         let labels = ["Tasks without a place", "tasks, mean of all seeds", ""];
         let shape = groups(&["failed"], rows.into_iter(), 0);
         Part {
-            heading: "How many tasks find no place".to_owned(),
+            heading: "How many tasks do not fit".to_owned(),
             figures: vec![Figure::new("failed", reading, labels, shape)],
             ..Part::default()
         }

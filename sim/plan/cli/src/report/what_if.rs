@@ -189,9 +189,9 @@ impl<'a> Futures<'a> {
             .count();
         let reading = match harmless {
             0 => "After every loss more tasks wait.".to_owned(),
-            all if all == worst.len() => "All tasks find a place after each loss.".to_owned(),
+            all if all == worst.len() => "All tasks are placed after each loss.".to_owned(),
             _ => format!(
-                "After {harmless} of {} losses no task more waits.",
+                "After {harmless} of {} losses, no additional task waits.",
                 worst.len()
             ),
         };

@@ -13,7 +13,7 @@ const ATTRIBUTES: [&str; 4] = [ARCHITECTURE, "attr.cpu.arch", "arch", "architect
 /// On a smaller node, the kubelet and the system leave next to nothing to pods.
 const NODE_MIB_MIN: i64 = 2048;
 
-/// Removes the types that the present tasks could not run on. Returns a note for each reason.
+/// Removes the types that cannot run the existing tasks. Returns a note for each reason.
 pub(super) fn keep_usable(
     types: &mut Vec<MachineType>,
     machines: &[Machine],
@@ -59,7 +59,7 @@ fn keep(
         .filter(|kind| !is_usable(kind))
         .map(|kind| kind.name.as_str())
         .collect();
-    // A list with only such types is the user's choice.
+    // If the list contains only such types, the user chose them deliberately.
     if others.is_empty() || others.len() == types.len() {
         return None;
     }

@@ -160,12 +160,12 @@ fn line<T>(of: &Spanned<T>) -> usize {
     of.referenced.line() as usize
 }
 
-/// Parses a text. An error gets the number of the line on which the text is.
-fn read<T>(
+/// Parses a string. An error gets the number of the string's line.
+fn read<T, E: ToString>(
     text: &Spanned<String>,
-    read: impl FnOnce(&str) -> Result<T, String>,
+    read: impl FnOnce(&str) -> Result<T, E>,
 ) -> Result<T, Wrong> {
-    read(&text.value).map_err(|why| (line(text), why))
+    read(&text.value).map_err(|why| (line(text), why.to_string()))
 }
 
 fn build(file: &File, policy: Policy) -> Result<Given, Wrong> {
@@ -176,7 +176,7 @@ fn build(file: &File, policy: Policy) -> Result<Given, Wrong> {
     // A single count that is too large has an error of its own, with its line.
     let counts = machines.chain(tasks.map(|one| one.value.instances));
     let sum = counts.map(|count| count.min(COUNT_MAX) as usize).sum();
-    files::check_count(sum, "machines and instances").map_err(|why| (1, why))?;
+    files::check_count(sum, "machines and instances").map_err(|why| (1, why.to_string()))?;
     for group in &file.machines {
         group
             .value
@@ -246,17 +246,19 @@ impl Group {
         by_role.values().for_each(|amounts| all += *amounts);
         let mut capacity = read(&self.resources, |_| texts::capacity(&all))?;
         if let Some(model) = &self.gpu_model {
-            capacity.model = models.bit(model).map_err(|why| (at, why))?;
+            capacity.model = models.bit(model).map_err(|why| (at, why.to_string()))?;
         }
         let mut reserved = by_role;
         for (role, text) in &self.reservations {
-            let role = texts::role(role).map_err(|why| (line(text), why))?;
+            let role = texts::role(role).map_err(|why| (line(text), why.to_string()))?;
             let amounts = read(text, for_all)?;
             *reserved.entry(role).or_default() += amounts;
         }
-        let reserved =
-            files::reservations(reserved, &capacity).map_err(|why| (line(&self.resources), why))?;
-        let price = self.price.map(|price| files::price(&price.to_string()));
+        let reserved = files::reservations(reserved, &capacity)
+            .map_err(|why| (line(&self.resources), why.to_string()))?;
+        let price = self
+            .price
+            .map(|price| files::price(&price.to_string()).map_err(|error| error.to_string()));
         let price_milli = price.transpose().map_err(|why| (at, why))?;
         for number in 0..count {
             let value = |values: &Values| match values {
@@ -288,7 +290,7 @@ impl Group {
 
 /// Parses amounts of resources that must not name a role.
 fn for_all(text: &str) -> Result<Amounts, String> {
-    let mut by_role = texts::parse_resources(text)?;
+    let mut by_role = texts::parse_resources(text).map_err(|error| error.to_string())?;
     let all = by_role.remove(ANY).unwrap_or_default();
     match by_role.keys().next() {
         None => Ok(all),
@@ -298,7 +300,7 @@ fn for_all(text: &str) -> Result<Amounts, String> {
 
 impl RoleEntry {
     fn settings(&self, role: &str, at: usize) -> Result<(Arc<str>, RoleSettings), Wrong> {
-        let name = texts::role(role).map_err(|why| (at, why))?;
+        let name = texts::role(role).map_err(|why| (at, why.to_string()))?;
         let mut set = RoleSettings::default();
         if let Some(weight) = self.weight {
             if !(0.001..=1e6).contains(&weight) {
@@ -340,7 +342,7 @@ impl Application {
             return Err((at, format!("instances must be at most {COUNT_MAX}")));
         }
         if let Some(machine) = self.on.first() {
-            let why = "what is to run goes where it fits: leave 'on' out";
+            let why = "arriving tasks are placed wherever they fit: remove 'on'";
             return Err((line(machine), why.to_owned()));
         }
         let mut wanted = self.amounts()?;
@@ -360,7 +362,7 @@ impl Application {
         let demand = self
             .amounts()?
             .demand(models, &role)
-            .map_err(|why| (at, why))?;
+            .map_err(|why| (at, why.to_string()))?;
         let application: Arc<str> = Arc::from(self.name.as_str());
         let task = |number: u32| Task {
             name: format!("{}-{:05}", self.name, number + 1),
@@ -435,8 +437,8 @@ fn place(
     apps: &[(usize, Vec<Task>, &Application)],
     policy: Policy,
 ) -> Result<(), Wrong> {
-    // Running tasks may exceed the limit of their role, because a limit that is set later does not
-    // end them. So limits are ignored here.
+    // Running tasks may exceed the limit of their role, because setting a limit does not kill them.
+    // So limits are ignored here.
     let roles = std::mem::take(&mut snapshot.roles);
     let tasks = apps.iter().flat_map(|(_, tasks, _)| tasks.clone());
     let given = Given {

@@ -57,7 +57,7 @@ struct TypeEntry {
     attributes: BTreeMap<String, String>,
 }
 
-/// A number of cpus or of MiB, or a text with a unit such as `192GB`.
+/// A number of cpus or of MiB, or a string with a unit such as `192GB`.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Size {
@@ -76,15 +76,15 @@ impl Size {
         match self {
             Size::Plain(amount) => Ok(*amount),
             Size::Text(text) => {
-                parse(text).ok_or(format!("'{text}' is no amount: write {example}"))
+                parse(text).ok_or(format!("'{text}' is not an amount: write {example}"))
             }
         }
     }
 }
 
-/// Reads types of machines from a cloud's price list, from YAML with a list `types`, or from a list
+/// Reads machine types from a cloud's price list, from YAML with a list `types`, or from a list
 /// with columns like those of `--nodes`. New GPU models are added to the snapshot, and assumptions
-/// to `doubts`.
+/// to `warnings`.
 ///
 /// # Errors
 /// If the file is invalid. The error names the line or the type.
@@ -92,7 +92,7 @@ pub fn read_types(
     path: &Path,
     snapshot: &mut Snapshot,
     platform: Platform,
-    doubts: &mut Vec<String>,
+    warnings: &mut Vec<String>,
 ) -> Result<Vec<MachineType>, PlanError> {
     let document = Document::read(path).map_err(|error| match error {
         PlanError::File { source, .. } if source.kind() == ErrorKind::NotFound => {
@@ -113,13 +113,13 @@ pub fn read_types(
     };
     let types = match read_prices(&document, &mut models)? {
         Some((mut types, note)) => {
-            doubts.push(note);
-            doubts.extend(super::cloud::keep_usable(
+            warnings.push(note);
+            warnings.extend(super::cloud::keep_usable(
                 &mut types,
                 &snapshot.machines,
                 platform,
             ));
-            doubts.extend(equip(&mut types, snapshot));
+            warnings.extend(equip(&mut types, snapshot));
             types
         }
         None if is_yaml => written(path, document.text(), &mut models)?,
@@ -141,7 +141,7 @@ fn equip(types: &mut [MachineType], snapshot: &Snapshot) -> Option<String> {
     for one in types {
         (one.capacity.disk_mib, one.capacity.ports) = (disk, ports);
     }
-    let text = "each type gets the most disk that a present machine has, at no price.";
+    let text = "each type gets the most disk that an existing machine has, at no price.";
     (disk > 0).then(|| text.to_owned())
 }
 
@@ -170,7 +170,7 @@ fn written(
     for entry in entries {
         let problem = |text: &str| wrong(path, &format!("type '{}': {text}", entry.name));
         if entry.name.is_empty() || !names.insert(entry.name.clone()) {
-            return Err(problem("each type needs a name of its own"));
+            return Err(problem("each type must have a unique name"));
         }
         types.push(entry.machine_type(models).map_err(|text| problem(&text))?);
     }
@@ -200,7 +200,7 @@ impl TypeEntry {
         let gpus = amount("gpus", self.gpus, 1.0, GPUS_MAX as f64)? as usize;
         let model = match self.model.as_deref() {
             None | Some("") => Models::default(),
-            Some(name) => models.bit(name)?,
+            Some(name) => models.bit(name).map_err(|error| error.to_string())?,
         };
         let cpus = self.cpus.amount(parse_cpus, "4 or 3920m")?;
         let cpu_milli = amount("cpus", cpus, 1000.0, AMOUNT_MAX / 1000.0)?;
@@ -247,7 +247,7 @@ pub fn read_growth(text: &str) -> Result<Vec<Moment>, PlanError> {
                 .and_then(|number| number.parse::<f64>().ok())
                 .ok_or_else(|| {
                     bad(format!(
-                        "'{part}' is no percentage: write 0%,20%,100%, or name a file"
+                        "'{part}' is not a percentage: write 0%,20%,100%, or name a file"
                     ))
                 });
             percent.map(|percent| (part.to_owned(), 1.0 + percent / 100.0))
@@ -329,7 +329,7 @@ mod tests {
             ("types:\n- {name: a, price: 1, gpus: 17}", "type 'a': gpus"),
             (
                 "types:\n- {name: a, price: 1}\n- {name: a, price: 1}",
-                "a name of its own",
+                "a unique name",
             ),
         ] {
             let error = types("bad.yaml", text).unwrap_err();

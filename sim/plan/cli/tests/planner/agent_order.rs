@@ -50,7 +50,7 @@ fn options(order: &str, seed: u64) -> Options {
         frameworks: 3,
         load_percent: 70,
         mean_s: 100,
-        patience_s: 20,
+        timeout_s: 20,
         seed,
     }
 }

@@ -55,8 +55,8 @@ fn nothing_is_bought_where_another_policy_needs_nothing() {
     let all = "180 of web, 150 of api, 120 of batch, 72 of cron, 60 of cache, 18 of db";
     let nothing = "There is nothing to buy at 50%.";
     says("policy", &files, grow, 0, &[nothing, all]);
-    // Each instance of `cache` needs a machine of its own. FirstFit fills one machine after
-    // another, so that too few have room for `cache`, unless its instances are placed first.
+    // Each instance of `cache` needs its own machine. FirstFit fills machines one at a time, so too
+    // few have capacity for `cache` unless its instances are placed first.
     let first_fit = format!("{grow} --policy FirstFit");
     says("policy-named", &files, &first_fit, 0, &[nothing]);
     // At 100%, `cache` has twenty more instances than there are machines. So twenty machines must
@@ -81,7 +81,7 @@ fn nothing_is_bought_where_another_policy_needs_nothing() {
     );
     assert!(!page.contains("no place"), "{page}");
     let compact = "compact --nodes m.csv --tasks w.csv --seeds 1..3";
-    let note = "Not all tasks have a place if they are placed by FirstFit";
+    let note = "Not all tasks fit if they are placed by FirstFit";
     says(
         "policy-compact",
         &files,
@@ -143,11 +143,11 @@ fn shapes_without_a_count_are_tried_by_themselves() {
     };
     let small = "cpus=1,mem=1024";
     let large = "cpus=6,mem=1024";
-    let both = "There is room for 16 of 1 cpu, 1 GiB, or for 2 of 6 cpus, 1 GiB.";
+    let both = "There is capacity for 16 of 1 cpu, 1 GiB, or for 2 of 6 cpus, 1 GiB.";
     fit("fit-both", &[small, large], 0, both);
     let none = "or for none of 9 cpus, 1 GiB.";
     fit("fit-none", &[small, "cpus=9,mem=1024"], 2, none);
-    let beside = "It fits. Beside that, there is room for 1 of 6 cpus, 1 GiB.";
+    let beside = "It fits. Beside that, there is capacity for 1 of 6 cpus, 1 GiB.";
     fit("fit-beside", &["cpus=3,mem=1024,count=1", large], 0, beside);
     fit(
         "fit-one",
@@ -168,7 +168,7 @@ fn what_was_not_understood_is_part_of_the_answer() {
     let rules = "Job,Cores,RAM_GiB,Replicas,Placement\ndb,1,1,2,host:UNIQUE\nweb,1,1,1,\n";
     let page = fit("rules", rules, &["'Placement' as constraints"]);
     assert!(
-        page.contains("Alone, there is room for 1 of 2 kinds of tasks."),
+        page.contains("Alone, there is capacity for 1 of 2 kinds of tasks."),
         "{page}"
     );
     // A column whose name suggests a count gets a question instead.
@@ -199,7 +199,7 @@ running:
 ";
     let files = [("c.yaml", cluster)];
     let texts = [
-        "8 more tasks have room in your usual mix: 5",
+        "8 more tasks fit in your usual mix: 5",
         "every kind of task.",
     ];
     let page = says("usual-mix", &files, "fit --cluster c.yaml", 0, &texts);
@@ -242,7 +242,7 @@ fn machines_are_recommended_only_if_they_help() {
     let enough = "The cluster survives with these additional machines";
     let page = ask("lose", lose, 2, &["does not survive", enough, "rack=new*"]);
     ask(
-        "mended",
+        "fixed",
         &suggested(&page, enough),
         0,
         &["The cluster survives the loss of rack=r2."],

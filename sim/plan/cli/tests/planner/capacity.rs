@@ -64,8 +64,8 @@ fn a_policy() -> impl Strategy<Value = Policy> {
 }
 
 proptest! {
-    /// The tournament trees find the same machine as a search over all machines, and the stored
-    /// fragmentation is the same as computed anew. Both are also true after tasks have ended.
+    /// The tournament trees find the same machine as a search over all machines, and the cached
+    /// fragmentation equals the recomputed one. Both also hold after tasks have finished.
     #[test]
     fn what_is_kept_is_what_a_search_finds(
         cluster in a_cluster(),
@@ -100,7 +100,7 @@ proptest! {
         }
     }
 
-    /// With every policy, placing tasks one by one finds room for as many as the formula computes.
+    /// With every policy, placing tasks one by one places as many as the formula computes.
     #[test]
     fn the_formula_is_what_a_simulation_gives(
         cluster in a_cluster(),

@@ -82,7 +82,7 @@ fn no_more_than_the_most_per_value() {
 fn what_is_no_constraint_is_told_why() {
     let complaint = |text: &str| text.parse::<Constraint>().unwrap_err().to_string();
     assert!(complaint("rack").contains("write rack:GROUP_BY:3"));
-    assert!(complaint(":UNIQUE").contains("no hostname"));
+    assert!(complaint(":UNIQUE").contains("does not start with hostname"));
     assert!(complaint("rack:NEAR").contains("use UNIQUE, CLUSTER"));
     assert!(complaint("rack:MAX_PER:few").contains("whole number"));
     assert!(complaint("rack:LIKE:(").contains("unclosed group"));
@@ -147,7 +147,7 @@ fn a_constraint() -> impl Strategy<Value = Constraint> {
 
 proptest! {
     #[test]
-    fn counting_along_is_counting_anew(
+    fn counting_along_is_counting_again(
         racks in prop::collection::vec(prop::sample::select(vec!["", "z1", "z2", "z3"]), 1..9),
         constraints in prop::collection::vec(a_constraint(), 1..4),
         steps in prop::collection::vec((any::<bool>(), any::<prop::sample::Index>()), 0..40),

@@ -20,8 +20,7 @@ running:
   - { name: web, instances: 8, shape: 'cpus=7.5,mem=512',
       on: [a-1, a-2, a-3, a-4, a-5, a-6, a-7, a-8] }";
 
-/// The type `large` has room for two tasks of `web`, but only for one if an exporter runs there
-/// too.
+/// The type `large` fits two tasks of `web`, but only one if an exporter runs there too.
 const TYPES: &str = "
 types:
 - { name: exact, cpus: 8, mem: 8192, price: 10 }
@@ -80,7 +79,7 @@ fn a_daemon_does_not_wait_after_its_host_was_lost() {
          task waits.",
     ];
     says("lose-full", FULL, lose, 2, &texts);
-    // Two tasks are lost. Beside an exporter, a machine of this size has room for only one of them.
+    // Two tasks are lost. Beside an exporter, a machine of this size fits only one of them.
     let two = "what-if --cluster c.yaml --lose host=a-1 --lose host=a-2 --add";
     says("add", FULL, &format!("{two} cpus=15,mem=16384*1"), 2, &[]);
     says(

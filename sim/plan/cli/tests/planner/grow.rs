@@ -95,9 +95,10 @@ fn grown(
     machines: &[Machine],
     tasks: &[Shape],
     types: &[MachineType],
-    (headroom, percent): (&Headroom, &[i64]),
+    headroom: &Headroom,
+    percent: &[i64],
 ) -> Result<Vec<Point>, NotEnough> {
-    let plan = planned(machines, tasks, types, (headroom, percent))?;
+    let plan = planned(machines, tasks, types, headroom, percent)?;
     assert_eq!(plan.left_out, []);
     Ok(plan.points)
 }
@@ -106,7 +107,8 @@ fn planned(
     machines: &[Machine],
     tasks: &[Shape],
     types: &[MachineType],
-    (headroom, percent): (&Headroom, &[i64]),
+    headroom: &Headroom,
+    percent: &[i64],
 ) -> Result<Plan, NotEnough> {
     let tasks = tasks.iter().enumerate();
     let pending: Vec<Task> = tasks.map(|(number, shape)| task(number, *shape)).collect();
@@ -134,7 +136,7 @@ fn the_cheapest_mix_of_two_types() {
     let types = [kind("small", 4, 0, 1000), kind("big", 16, 0, 3500)];
     let mix = |machines: &[Machine], tasks: usize, headroom: Headroom| {
         let tasks = vec![shape(1000, 0, 0, 0); tasks];
-        let points = grown(machines, &tasks, &types, (&headroom, &[0])).unwrap();
+        let points = grown(machines, &tasks, &types, &headroom, &[0]).unwrap();
         // In such small cases the bound is equal to the price.
         assert_eq!(points[0].price_milli, points[0].bound_milli);
         (points[0].mix.clone(), points[0].price_milli)
@@ -155,7 +157,7 @@ fn the_cheapest_mix_of_two_types() {
         ..none()
     };
     assert_eq!(mix(&[], 16, fifth), (vec![1, 1], 4500));
-    // There must be room for one more task with 16 cpus.
+    // One more task with 16 cpus must fit.
     let room = Headroom {
         shapes: vec![(shape(16_000, 0, 0, 0).into(), 1)],
         ..none()
@@ -171,7 +173,8 @@ fn what_was_bought_is_kept() {
         &[],
         &tasks,
         &types,
-        (&Headroom::default(), &[0, 100, 50, 200]),
+        &Headroom::default(),
+        &[0, 100, 50, 200],
     )
     .unwrap();
     let mixes: Vec<&[usize]> = points.iter().map(|point| point.mix.as_slice()).collect();
@@ -192,7 +195,7 @@ fn what_no_purchase_helps_is_named_and_the_rest_is_planned() {
         shape(1000, 0, 1, 1000),
         shape(5000, 0, 0, 0),
     ];
-    let plan = planned(&[], &tasks, &types, (&none, &[0])).unwrap();
+    let plan = planned(&[], &tasks, &types, &none, &[0]).unwrap();
     assert_eq!((plan.points[0].mix[0], plan.points[0].tasks), (1, 1));
     let left: Vec<_> = plan
         .left_out
@@ -210,10 +213,10 @@ fn what_no_purchase_helps_is_named_and_the_rest_is_planned() {
         shapes: vec![(shape(5000, 0, 0, 0).into(), 1)],
         ..Headroom::default()
     };
-    let large = planned(&[], &[], &types, (&headroom, &[0]));
+    let large = planned(&[], &[], &types, &headroom, &[0]);
     assert!(matches!(large, Err(NotEnough::TooLarge { .. })));
     types[0].most = Some(2);
-    let many = grown(&[], &[shape(4000, 0, 0, 0); 3], &types, (&none, &[0]));
+    let many = grown(&[], &[shape(4000, 0, 0, 0); 3], &types, &none, &[0]);
     let third = Some("t0002".to_owned());
     assert_eq!(many, Err(NotEnough::TooFew("0%".to_owned(), third)));
 }
@@ -401,7 +404,10 @@ proptest! {
         let bound = least(&tasks, &machines, 0);
         for kept in 0_u32..1 << machines.len() {
             let all = machines.iter().enumerate();
-            let mut some: Vec<Free> = all.filter(|(place, _)| kept >> place & 1 == 1).map(|(_, machine)| machine.free()).collect();
+            let mut some: Vec<Free> = all
+                .filter(|(place, _)| kept >> place & 1 == 1)
+                .map(|(_, machine)| machine.free())
+                .collect();
             if fits(&mut some, &tasks) {
                 let bound = bound.expect("some machines are enough, so all are");
                 prop_assert!(bound <= some.len(), "{bound} of {}", some.len());
@@ -435,7 +441,7 @@ proptest! {
         types in some_types(),
         tasks in prop::collection::vec(a_picky_shape(), 1..5),
     ) {
-        let found = planned(&[], &tasks, &types, (&Headroom::default(), &[0]));
+        let found = planned(&[], &tasks, &types,&Headroom::default(), &[0]);
         let cheapest = cheapest(&types, &tasks, 1 << 20);
         let Some(plan) = found.ok().filter(|plan| plan.left_out.is_empty()) else {
             return Ok(());

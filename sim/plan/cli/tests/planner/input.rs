@@ -78,7 +78,7 @@ fn wrong_lists_name_the_line() {
     );
     ends(
         nodes("a,1,1,0,rack,,"),
-        "line 2: attributes: 'rack' is no attribute: write \
+        "line 2: attributes: 'rack' is not an attribute: write \
          rack=r1;zone=z1",
     );
     ends(
@@ -88,7 +88,7 @@ fn wrong_lists_name_the_line() {
     );
     ends(
         nodes("a,1,1,0,,,-3"),
-        "line 2: price: '-3' is no price: write a number such as 1.25",
+        "line 2: price: '-3' is not a price: write a number such as 1.25",
     );
     ends(nodes(",1,1,0,,,"), "line 2: sn is empty");
     ends(nodes(""), "there is no machine in it");
@@ -293,7 +293,7 @@ fn a_release_is_read() {
         .unwrap_err()
         .to_string();
     assert!(
-        said.contains("line 4: what is to run goes where it fits"),
+        said.contains("line 4: arriving tasks are placed wherever they fit"),
         "{said}"
     );
 }
@@ -445,7 +445,7 @@ fn other_pages_are_refused() {
         "{}",
         said("{}")
     );
-    assert!(said("{\n]").starts_with("x.json, line 2: this is not what a master answers"));
+    assert!(said("{\n]").starts_with("x.json, line 2: this is not a response of a master"));
     assert!(said(r#"{ "roles": [] }"#).contains("no page lists agents"));
     let many = r#"{ "slaves": [{ "id": "a", "active": true, "resources": { "gpus": 17.0 } }] }"#;
     assert!(said(many).contains("agent a: a machine has up to 16 whole GPUs, not 17"));

@@ -63,7 +63,7 @@ fn lists_are_questioned_where_they_cannot_be_meant() {
     assert!(
         unknown
             .to_string()
-            .contains("'b', which is no machine of --nodes")
+            .contains("'b', which is not a machine of --nodes")
     );
     let large = read(&tasks.replace("0,5", "40")).unwrap_err();
     assert!(
@@ -223,7 +223,7 @@ fn a_list_that_may_be_misread_is_refused_with_the_cause() {
             "Host,CPU,RAM\n,MHz,GB\na,8000,32",
             "line 2: the unit 'MHz' of CPU",
         ),
-        ("h\0o\0s\0t\0", "no UTF-8"),
+        ("h\0o\0s\0t\0", "not UTF-8"),
         (&formula, "line 2: Rack is (a formula without"),
         (&",".repeat(2 << 20), "limit of 1 MiB"),
     ] {
@@ -240,7 +240,7 @@ fn a_total_is_skipped_and_named_but_a_task_with_such_a_name_stays() {
     let given = saved(nodes, Some("App,CPU,RAM\nweb,1,1G\ndb,1,4G\nSum,2,5G")).unwrap();
     assert_eq!(given.arrivals.len(), 2);
     assert_eq!(
-        given.doubts,
+        given.warnings,
         ["f: line 4 is skipped as a total or a remark"]
     );
 }
@@ -274,7 +274,7 @@ fn prices_forecasts_and_shapes_have_units_too() {
     assert!(
         types(["$1k", "$2k"])
             .unwrap_err()
-            .contains("'$1k' is no price")
+            .contains("'$1k' is not a price")
     );
     let growth = parse_growth(list("Forecast\n\nWhen;Factor\nQ1;1,25\n")).unwrap();
     assert_eq!(growth, [("Q1".to_owned(), 1.25)]);

@@ -1,13 +1,13 @@
 //! Tests of the planner through its public interface and its command line.
 
 mod agent_order;
+mod ambiguous_input;
 mod answers;
 mod capacity;
 mod clusters;
 mod compact_moves;
 mod constraints;
 mod daemons;
-mod doubts;
 mod dumps;
 mod grow;
 mod input;

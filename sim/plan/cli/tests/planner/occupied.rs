@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tepui_core::placement::{Dimension, Policy};
 use tepui_plan::budget::Budget;
 use tepui_plan::cluster::{ModelNames, Obstacle};
-use tepui_plan::fit::{Found, Occupied, Shortfall, place_all};
+use tepui_plan::fit::{FitResult, Occupied, Shortfall, place_all};
 use tepui_plan::input::{Given, Wanted};
 use tepui_plan_cli::yaml::parse_cluster;
 
@@ -14,7 +14,7 @@ fn cluster(text: &str) -> Given {
 }
 
 /// Places tasks of all these shapes at the same time, and returns the result for each shape.
-fn place(given: &Given, shapes: &[&str]) -> Vec<Found> {
+fn place(given: &Given, shapes: &[&str]) -> Vec<FitResult> {
     let wanted: Vec<Wanted> = shapes.iter().map(|text| text.parse().unwrap()).collect();
     let mut snapshot = given.snapshot.clone();
     let mut models = ModelNames(snapshot.models.clone());
@@ -93,14 +93,14 @@ fn a_release_is_tried_in_two_orders() {
     // If the small tasks are placed first, no machine is empty for the large one.
     let given = cluster("machines:\n  - { name: a, count: 2, resources: 'cpus:4' }\n");
     let found = place(&given, &["cpus=1,count=4", "cpus=4,count=1"]);
-    assert!(found.iter().all(Found::fits));
+    assert!(found.iter().all(FitResult::fits));
     let found = place(&given, &["cpus=3,count=2", "cpus=2,count=1"]);
     assert_eq!([found[0].fit, found[1].fit], [2, 0]);
     let found = place(
         &given,
         &["cpus=1,count=3", "cpus=3,count=1", "cpus=2,count=1"],
     );
-    assert!(found.iter().all(Found::fits));
+    assert!(found.iter().all(FitResult::fits));
 }
 
 #[test]

@@ -97,8 +97,8 @@ fn most_empty(machines: &[Size], tasks: &[(Size, usize, bool)]) -> usize {
     most
 }
 
-/// Up to four machines with up to seven tasks. Each task runs on the first machine with room for
-/// it, beginning with a random one.
+/// Up to four machines with up to seven tasks. Each task runs on the first machine on which it
+/// fits, starting from a random one.
 fn a_small_cluster() -> impl Strategy<Value = (Vec<Size>, Vec<(Size, usize, bool)>)> {
     let machines = prop::collection::vec((4_i64..13, 4_i64..13), 2..5);
     let tasks = prop::collection::vec(((1_i64..7, 1_i64..7), 0_usize..4), 1..8);

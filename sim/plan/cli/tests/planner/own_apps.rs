@@ -90,7 +90,7 @@ fn a_port_that_two_apps_need_pins_both() {
     cluster.start_on(&other, &[2]);
     let given = given(cluster.export());
     assert!(given.snapshot.running.iter().all(|one| one.pinned));
-    assert!(given.doubts[0].contains("a fixed port"), "{given:?}");
+    assert!(given.warnings[0].contains("a fixed port"), "{given:?}");
 }
 
 #[test]

@@ -18,7 +18,7 @@ fn says(name: &str, cluster: &str, command: &str, status: u8, texts: &[&str]) ->
     page
 }
 
-/// All machines are full, and hardly any other placement has room for all tasks.
+/// All machines are full, and hardly any other placement fits all tasks.
 const FULL: &str = "
 machines: [ { name: m, count: 5, resources: 'cpus:10;mem:8192' } ]
 running:

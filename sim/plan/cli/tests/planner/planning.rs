@@ -29,7 +29,7 @@ fn small() -> Workload {
     read(&machines, &tasks, &Mapping::default()).unwrap()
 }
 
-/// Compares a text with a file of the repository, or writes the file if `TEPUI_REWRITE` is set.
+/// Compares a string with a file of the repository, or writes the file if `TEPUI_REWRITE` is set.
 fn is_kept(name: &str, found: &str) {
     let path = directory().join(name);
     if std::env::var_os("TEPUI_REWRITE").is_some() {

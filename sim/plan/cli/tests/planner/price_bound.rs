@@ -47,8 +47,8 @@ fn bought(snapshot: &Snapshot, pending: &[Task], types: &[MachineType]) -> Point
     plan.points.into_iter().next().unwrap()
 }
 
-/// Nine tasks with a GPU need three machines with four GPUs. These have room for only a part of the
-/// other tasks. The same types in four racks must not make the bound lower.
+/// Nine tasks with a GPU need three machines with four GPUs. These fit only some of the other
+/// tasks. The same types in four racks must not lower the bound.
 #[test]
 fn types_that_differ_only_in_their_rack_do_not_weaken_the_bound() {
     let sizes = [
@@ -137,18 +137,22 @@ proptest! {
         types in prop::collection::vec((5_i64..12, 5_i64..12, 1_i64..9), 2),
         tasks in prop::collection::vec((1_i64..6, 1_i64..6, any::<bool>()), 1..6),
     ) {
-        let machines: Vec<Machine> = there.iter().enumerate().map(|(n, (cpus, memory))| machine(n, 1000 * cpus, *memory, 0)).collect();
+        let machines: Vec<Machine> = there.iter().enumerate()
+            .map(|(n, (cpus, memory))| machine(n, 1000 * cpus, *memory, 0))
+            .collect();
         let unique = vec!["hostname:UNIQUE".parse().unwrap()];
         let snapshot = Snapshot {
             machines,
             constraints: BTreeMap::from([(Arc::from(UNIQUE), unique)]),
             ..Snapshot::default()
         };
-        let pending: Vec<Task> = tasks.iter().enumerate().map(|(number, (cpus, memory, is_unique))| Task {
+        let numbered = tasks.iter().enumerate();
+        let pending: Vec<Task> = numbered.map(|(number, (cpus, memory, is_unique))| Task {
             application: Arc::from(if *is_unique { UNIQUE } else { "web" }),
             ..task(number, shape(1000 * cpus, *memory, 0, 0))
         }).collect();
-        let types: Vec<MachineType> = types.iter().enumerate().map(|(number, (cpus, memory, price))| {
+        let numbered = types.iter().enumerate();
+        let types: Vec<MachineType> = numbered.map(|(number, (cpus, memory, price))| {
             kind(&number.to_string(), (*cpus, *memory, 0), *price)
         }).collect();
         let point = bought(&snapshot, &pending, &types);

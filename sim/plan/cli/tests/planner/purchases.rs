@@ -202,7 +202,7 @@ fn tasks_move_away_for_a_daemon_on_full_hosts() {
 machines: [ { name: a, count: 6, resources: 'cpus:4;mem:4096' } ]
 running: [ { name: web, instances: 12, shape: 'cpus=2,mem=64' } ]
 arrivals: [ { name: log, instances: 6, shape: 'cpus=1,mem=64', constraints: [hostname:UNIQUE] } ]";
-    // One task leaves each host. Beside the daemon, a new machine has room for three of them.
+    // One task leaves each host. Beside the daemon, a new machine fits three of them.
     let found = verdict("daemon", cluster, "grow --cluster c.yaml --types t.yaml");
     let moves = "Move tasks away: buy 2 small for 18 after 6 moves of running tasks.";
     assert!(found.ends_with(moves), "{found}");

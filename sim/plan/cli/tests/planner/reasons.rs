@@ -171,7 +171,7 @@ fn read(name: &str, machines: &str, tasks: &str) -> Result<String, String> {
     fs::write(&t, tasks).unwrap();
     let given = read_lists(&m, Some(&t), &Mapping::default());
     given
-        .map(|given| given.doubts.join("\n"))
+        .map(|given| given.warnings.join("\n"))
         .map_err(|error| error.to_string())
 }
 
@@ -201,10 +201,10 @@ fn a_cell_without_quotes_is_an_error() {
 #[test]
 fn a_task_that_is_listed_twice_is_noted() {
     let tasks = "Task;Cores;RAM GiB;Host\nweb-1;1;1;a\nweb-2;1;1;a\nweb-1;1;1;a\n";
-    let doubts = read("twice", MACHINES, tasks).unwrap();
+    let warnings = read("twice", MACHINES, tasks).unwrap();
     assert!(
-        doubts.contains("'web-1' is on line 2 and again on line 4"),
-        "{doubts}"
+        warnings.contains("'web-1' is on line 2 and again on line 4"),
+        "{warnings}"
     );
 }
 

@@ -15,7 +15,7 @@ fn says(name: &str, cluster: &str, question: &str, status: u8, texts: &[&str]) {
 }
 
 /// Two applications lose their tasks on the machine `lost` at the same time. Racks r1 and r2 have
-/// more than enough room for them.
+/// ample capacity for them.
 fn lost_together(groups: usize, on: &str) -> String {
     format!(
         "

@@ -7,7 +7,7 @@ use tepui_core::resources::Role;
 use tepui_plan::cluster::offered::Reserved;
 use tepui_plan::cluster::roles::RoleSettings;
 use tepui_plan::cluster::{Machine, Order, Running, Snapshot, Task, Workload};
-use tepui_plan::replay::offers::{Appetite, Offers};
+use tepui_plan::replay::offers::{LaunchMode, Offers};
 use tepui_plan::replay::{replay, replay_offers};
 use tepui_plan::{PlanError, budget::Budget, input::Platform};
 use tepui_what_if::{Answer, AnyLoss, Changes, Settings, Simulator, State};
@@ -39,12 +39,12 @@ fn shape(cpu_milli: i64, memory_mib: i64) -> Shape {
 
 /// Ghodsi et al., "Dominant Resource Fairness", NSDI 2011, section 4.1: of 9 cpus and 18 GB, user A
 /// with tasks of 1 cpu and 4 GB gets three, user B with tasks of 3 cpus and 1 GB gets two.
-fn paper(appetite: Appetite, seed: u64) -> Vec<usize> {
+fn paper(launch_mode: LaunchMode, seed: u64) -> Vec<usize> {
     let shapes = [shape(1000, 4096), shape(3000, 1024)];
     let roles = ["a", "b"].map(|role| Role::new(role).unwrap());
     let none = Reserved::new();
     let machine = vec![(free(9000, 18 * 1024, 0), &none)];
-    let mut offers = Offers::new(machine, &roles, &shapes, appetite, seed).unwrap();
+    let mut offers = Offers::new(machine, &roles, &shapes, launch_mode, seed).unwrap();
     for _ in 0..10 {
         offers.arrive(0, 0);
         offers.arrive(1, 1);
@@ -58,10 +58,10 @@ fn paper(appetite: Appetite, seed: u64) -> Vec<usize> {
 #[test]
 fn dominant_resource_fairness_is_as_in_the_paper() {
     for seed in 1..=5 {
-        assert_eq!(paper(Appetite::OneTask, seed), [3, 2]);
+        assert_eq!(paper(LaunchMode::OneTask, seed), [3, 2]);
         // A framework that launches as many tasks as fit on the only offer leaves only the rest to
         // the other one.
-        assert_eq!(paper(Appetite::AllThatFits, seed), [4, 1]);
+        assert_eq!(paper(LaunchMode::AllThatFits, seed), [4, 1]);
     }
 }
 
@@ -72,7 +72,7 @@ fn weights_count_among_offers() {
     let roles = ["a", "b"].map(|role| Role::new(role).unwrap());
     let none = Reserved::new();
     let machine = vec![(free(9000, 9 * 1024, 0), &none)];
-    let mut offers = Offers::new(machine, &roles, &shapes, Appetite::OneTask, 1).unwrap();
+    let mut offers = Offers::new(machine, &roles, &shapes, LaunchMode::OneTask, 1).unwrap();
     let two = tepui_core::resources::Scalar::from_units(2);
     offers.allocator().set_weight(&roles[0], two).unwrap();
     for _ in 0..9 {

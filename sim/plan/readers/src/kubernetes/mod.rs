@@ -95,7 +95,7 @@ pub(crate) fn read(documents: &[Document], inventory: &mut Inventory) -> Result<
             if meta.name.is_empty() {
                 return Err(document.wrong(format!("an object of the kind '{kind}' has no name")));
             }
-            // Two outputs may overlap. In a table without namespaces, equal names are no overlap.
+            // Two outputs may overlap. In a table without namespaces, equal names can be distinct.
             if !seen.insert(name) && !object.is_row {
                 continue;
             }
@@ -105,7 +105,8 @@ pub(crate) fn read(documents: &[Document], inventory: &mut Inventory) -> Result<
                 }
                 "Pod" if pods::has_ended(&object) => {}
                 "Pod" => pods.push(object),
-                // It still names its former claim, and a new claim may have the same name.
+                // A released volume still refers to its previous claim, and a new claim may have
+                // the same name.
                 "PersistentVolume" if matches!(&*object.status.phase, "Released" | "Failed") => {}
                 "PersistentVolume" => volumes.push(object),
                 _ => drop(unread.insert(object.kind)),
@@ -120,7 +121,7 @@ pub(crate) fn read(documents: &[Document], inventory: &mut Inventory) -> Result<
         // Static pods belong to their nodes. Otherwise each new node would run a control plane.
         pods.retain(|pod| !pods::is_static(pod));
     }
-    pods::add((&pods, &volumes), &mut nodes, inventory).map_err(PlanError::Mismatch)?;
+    pods::add(&pods, &volumes, &mut nodes, inventory).map_err(PlanError::Mismatch)?;
     let given = &mut inventory.given;
     if let Some(text) = nodes.untolerated(&[]) {
         let (untainted, _) = nodes.compile(text).map_err(PlanError::Mismatch)?;
@@ -129,7 +130,7 @@ pub(crate) fn read(documents: &[Document], inventory: &mut Inventory) -> Result<
     if !unread.is_empty() {
         let kinds = some_of(&Vec::from_iter(unread.iter().map(String::as_str)));
         given
-            .doubts
+            .warnings
             .push(format!("objects of these kinds are not read: {kinds}."));
     }
     given.platform = Platform::Kubernetes;
@@ -145,10 +146,11 @@ fn add_node(node: &Object, nodes: &mut Nodes, inventory: &mut Inventory) -> Resu
     if has_surplus_gpus {
         inventory.note_surplus_gpus(&node.metadata.name);
     }
-    let taints = "a table does not show the taints of nodes: their room counts for all pods.";
-    let doubts = &mut inventory.given.doubts;
-    if node.is_row && !doubts.iter().any(|doubt| doubt == taints) {
-        doubts.push(taints.to_owned());
+    let taints =
+        "a table does not show the taints of nodes, so their capacity counts for all pods.";
+    let warnings = &mut inventory.given.warnings;
+    if node.is_row && !warnings.iter().any(|warning| warning == taints) {
+        warnings.push(taints.to_owned());
     }
     Ok(())
 }
@@ -179,10 +181,10 @@ pub(crate) fn complete(given: &mut Given, pods: &BTreeSet<Arc<str>>) {
     if !any {
         let text = "the input has no pods, so all nodes count as empty. Add the output of \
                     `kubectl get pods -A -o json` with --tasks.";
-        given.doubts.push(text.to_owned());
+        given.warnings.push(text.to_owned());
     }
     let text = "'ports' stands for a node's limit of pods: each pod takes one.";
-    given.doubts.push(text.to_owned());
+    given.warnings.push(text.to_owned());
 }
 
 #[cfg(test)]

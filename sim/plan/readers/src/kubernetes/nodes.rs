@@ -28,7 +28,7 @@ pub(super) fn attribute(label: &str) -> &str {
         "kubernetes.io/hostname" | "metadata.name" => "hostname",
         "beta.kubernetes.io/os" => "kubernetes.io/os",
         "beta.kubernetes.io/arch" => "kubernetes.io/arch",
-        // These would be mistaken for the short names.
+        // Prefix these labels, which would otherwise collide with the short names.
         "zone" => "label.zone",
         "region" => "label.region",
         "type" => "label.type",
@@ -85,8 +85,10 @@ impl Nodes {
             gpus: gpus.min(GPUS_MAX),
             ..Capacity::default()
         };
-        if let Some(model) = labels.get("nvidia.com/gpu.product").filter(|_| gpus > 0) {
-            capacity.model = models.bit(model)?;
+        if let Some(model) = labels.get("nvidia.com/gpu.product")
+            && gpus > 0
+        {
+            capacity.model = models.bit(model).map_err(|error| error.to_string())?;
         }
         let taints = node
             .spec
@@ -256,7 +258,7 @@ fn parts(term: &Selector) -> impl Iterator<Item = &Expression> {
     term.match_expressions.iter().chain(&term.match_fields)
 }
 
-/// A regular expression that matches exactly these texts.
+/// A regular expression that matches exactly these strings.
 fn any_of(texts: &[&str]) -> String {
     let escaped = texts.iter().map(|text| match *text {
         "" => "()".to_owned(),

@@ -73,15 +73,15 @@ pub(super) struct Reference {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct Spec {
-    // Of a node.
+    // Fields of a node.
     pub(super) unschedulable: bool,
     #[serde(deserialize_with = "or_default")]
     pub(super) taints: Vec<Taint>,
-    // Of a persistent volume.
+    // Fields of a persistent volume.
     pub(super) claim_ref: Option<Box<Reference>>,
     pub(super) node_affinity: Required<NodeSelector>,
     pub(super) host_path: Option<IgnoredAny>,
-    // Of a pod.
+    // Fields of a pod.
     #[serde(deserialize_with = "or_default")]
     pub(super) node_name: String,
     #[serde(deserialize_with = "or_default")]
@@ -217,7 +217,7 @@ pub(super) struct Required<T: Default> {
 #[derive(Debug, Default, PartialEq, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct NodeSelector {
-    /// A node must match one of them.
+    /// Alternative selectors, of which a node must match one.
     #[serde(deserialize_with = "or_default")]
     pub(super) node_selector_terms: Vec<Selector>,
 }
@@ -351,7 +351,9 @@ impl Quantity {
             (Ok(number @ 0.0..), Some((_, factor))) => {
                 Ok(Quantity((number * factor - 1e-7).ceil() as i64))
             }
-            _ => Err(format!("'{text}' is no quantity such as 250m, 2 or 128Mi")),
+            _ => Err(format!(
+                "'{text}' is not a quantity such as 250m, 2 or 128Mi"
+            )),
         }
     }
 }

@@ -57,7 +57,7 @@ pub(super) fn is_static(pod: &Object) -> bool {
     controller(pod).0 == "Node"
 }
 
-/// Whether a pod needs no room any more. One that terminates has been replaced already, unless its
+/// Whether a pod no longer needs capacity. A terminating pod has already been replaced, unless its
 /// controller waits until it is gone.
 pub(super) fn has_ended(pod: &Object) -> bool {
     let is_replaced = || !matches!(controller(pod).0, "StatefulSet" | "DaemonSet");
@@ -122,7 +122,8 @@ struct Translator<'a> {
 
 /// Adds pods that run or wait to the inventory.
 pub(super) fn add(
-    (pods, volumes): (&[Object], &[Object]),
+    pods: &[Object],
+    volumes: &[Object],
     nodes: &mut Nodes,
     inventory: &mut Inventory,
 ) -> Result<(), String> {
@@ -151,7 +152,7 @@ pub(super) fn add(
     let assumed = Vec::from_iter(translator.assumed);
     let inventory = translator.inventory;
     if !assumed.is_empty() {
-        inventory.given.doubts.push(format!(
+        inventory.given.warnings.push(format!(
             "the volumes of {} are assumed to be usable in their pod's whole zone, and only there. \
              To check that, add the output of `kubectl get pv -o json` with --state.",
             some_of(&assumed)
@@ -167,7 +168,7 @@ pub(super) fn add(
         let names = some_of(&bare);
         let rule = "that a pod without a controller is not started again after a loss";
         let text = format!("{pods} without a controller cannot be moved: {names}.");
-        inventory.given.doubts.push(text);
+        inventory.given.warnings.push(text);
         for name in bare {
             inventory.given.unmodelled.add(rule, name, 1);
         }
@@ -243,16 +244,17 @@ impl<'a> Translator<'a> {
         let mut bare = Vec::new();
         for node in (self.nodes.machines.iter_mut()).filter(|one| one.is_control_plane()) {
             all.push(node.name.clone());
-            // An input without pods must stay one, to get its own note.
+            // Add no task to an input without pods, so that it still gets the note about missing
+            // pods.
             if !kept.contains(&*node.name) && !self.owners.is_empty() {
                 Platform::Kubernetes.equip(node);
-                // The task is no pod, so it must not lower the limit of pods.
+                // This task is not a pod, so it must not count towards the node's pod limit.
                 node.capacity.ports += 1;
                 bare.push(node.name.clone());
             }
         }
         if !all.is_empty() {
-            self.inventory.given.doubts.push(format!(
+            self.inventory.given.warnings.push(format!(
                 "the control plane's nodes stay on: {}. Its loss is not simulated: without a \
                  majority of them, no pod starts again.",
                 some_of(&Vec::from_iter(all.iter().map(String::as_str)))

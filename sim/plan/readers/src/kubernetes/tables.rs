@@ -71,8 +71,8 @@ fn lacks_resources(document: &Document) -> bool {
         || header.first() == Some(&"Name:") && document.head().contains("\nAnnotations:")
 }
 
-/// The columns, if all are known and memory is written as Kubernetes writes it. Any other table is
-/// a list, in which a plain number is no number of bytes.
+/// The columns, if all are known and memory is in Kubernetes' notation. Any other table is an
+/// ordinary list, in which a plain number does not mean bytes.
 fn columns(document: &Document) -> Option<Vec<Column>> {
     let columns: Vec<Column> = header(document)
         .into_iter()

@@ -262,7 +262,11 @@ impl<'a> Reader<'a> {
             let host = self.names.get(allocation.node_id.as_str());
             let mut shape = shape(&held.amounts)?;
             let machines = &self.inventory.given.snapshot.machines;
-            let wanted = self.inventory.models.bits(&needs.model)?;
+            let wanted = self
+                .inventory
+                .models
+                .bits(&needs.model)
+                .map_err(|error| error.to_string())?;
             // The job may have changed its model since this allocation began.
             let has_it = |one: &Machine| Some(&one.name) == host && one.capacity.model == wanted;
             if shape.gpus > 0 && machines.iter().any(has_it) {
@@ -284,10 +288,15 @@ impl<'a> Reader<'a> {
         needs.constraints.extend(once);
         let constraints = self.constraints(&mut needs, kind == "system");
         let waiting = self.due(group, kind, &constraints).saturating_sub(tasks);
-        check_count(self.inventory.given.arrivals.len() + waiting, "allocations")?;
+        check_count(self.inventory.given.arrivals.len() + waiting, "allocations")
+            .map_err(|error| error.to_string())?;
         for number in tasks..tasks + waiting {
             let mut shape = shape(&needs.amounts)?;
-            shape.models = self.inventory.models.bits(&needs.model)?;
+            shape.models = self
+                .inventory
+                .models
+                .bits(&needs.model)
+                .map_err(|error| error.to_string())?;
             let task = task(format!("{name}[{number}]"), shape);
             self.inventory.add(task, "", false);
         }
@@ -308,7 +317,10 @@ impl<'a> Reader<'a> {
 
     /// How many instances of a group should have an allocation now.
     fn due(&self, group: &Application<'_>, kind: &str, constraints: &[Constraint]) -> usize {
-        let Some((_, definition)) = group.definition.filter(|_| group.is_submitted) else {
+        if !group.is_submitted {
+            return 0;
+        }
+        let Some((_, definition)) = group.definition else {
             return 0;
         };
         let count = definition.count.or(definition.scaling.min).unwrap_or(1) as usize;
@@ -378,7 +390,7 @@ impl<'a> Reader<'a> {
             attributes.retain(|name, _| !name.contains('.') || used.contains(name.as_str()));
         }
         let core = self.core_mhz as f64 / 1000.0;
-        given.doubts.push(match answers.nodes.is_empty() {
+        given.warnings.push(match answers.nodes.is_empty() {
             true => "a cpu stands for 1000 MHz of Nomad's jobs.".to_owned(),
             false => format!(
                 "a cpu stands for 1000 MHz, also in --shape and --types: Nomad's cpu = 500 is \
@@ -387,13 +399,13 @@ impl<'a> Reader<'a> {
         });
         if answers.allocations.is_empty() && answers.jobs.is_empty() {
             let text = format!("Nomad's nodes do not list what runs on them: add {ALLOCATIONS}.");
-            given.doubts.push(text);
+            given.warnings.push(text);
         }
         let pools = answers.nodes.values().map(|one| or_default(&one.node_pool));
         if pools.collect::<BTreeSet<&str>>().len() > 1 {
             let text = "a --shape may use all node pools, unlike a job: add \
                         constraint=pool:IS:default for one of them.";
-            given.doubts.push(text.to_owned());
+            given.warnings.push(text.to_owned());
         }
         let limited: Vec<&str> = answers
             .nodes
@@ -403,7 +415,7 @@ impl<'a> Reader<'a> {
             .collect();
         if !limited.is_empty() {
             let text = format!("node_max_allocs of {} is not modelled.", some_of(&limited));
-            given.doubts.push(text);
+            given.warnings.push(text);
         }
     }
 }

@@ -15,7 +15,7 @@ const PROXY: (u32, u32) = (250, 128);
 #[derive(Default)]
 pub(super) struct Needs {
     pub(super) amounts: Amounts,
-    /// Before, while and after the main tasks run.
+    /// The resources needed before, while and after the main tasks run.
     phases: [Amounts; 3],
     /// The model of its GPUs; empty for any.
     pub(super) model: String,
@@ -197,7 +197,7 @@ fn translated(rule: &Rule) -> Option<Vec<String>> {
         other if other.starts_with("attr.") => other,
         other => super::meta_name(other.strip_prefix("meta.")?).unwrap_or(other),
     };
-    // The right side may name an attribute, too.
+    // The right-hand operand may also refer to an attribute.
     if value.contains("${") || field.contains(':') {
         return None;
     }

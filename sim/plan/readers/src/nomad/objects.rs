@@ -37,7 +37,7 @@ pub(super) struct Object {
     pub(super) namespace: Text,
     pub(super) status: Text,
     pub(super) node_pool: Text,
-    // Of a node.
+    // Fields of a node.
     pub(super) datacenter: Option<String>,
     pub(super) node_class: Text,
     pub(super) scheduling_eligibility: Text,
@@ -48,7 +48,7 @@ pub(super) struct Object {
     pub(super) drivers: Map<Health>,
     pub(super) node_resources: Option<Box<Resources>>,
     pub(super) reserved_resources: OrNull<Box<Reserved>>,
-    // Of an allocation.
+    // Fields of an allocation.
     #[serde(rename = "NodeID")]
     pub(super) node_id: Text,
     #[serde(rename = "JobID")]
@@ -59,9 +59,9 @@ pub(super) struct Object {
     pub(super) next_allocation: Text,
     pub(super) client_status: Option<String>,
     pub(super) allocated_resources: Option<Allocated>,
-    /// Also the envelope of a job that is submitted.
+    /// The job of an allocation, or the job inside a submission's envelope.
     pub(super) job: Option<Box<Object>>,
-    // Of a job.
+    // Fields of a job.
     pub(super) r#type: Text,
     pub(super) stop: OrNull<bool>,
     pub(super) periodic: Option<IgnoredAny>,
@@ -172,7 +172,7 @@ pub(super) struct Group {
     pub(super) count: Option<u32>,
     pub(super) scaling: OrNull<Scaling>,
     pub(super) services: List<Service>,
-    /// Of a task. It begins with `connect-proxy` for a proxy of Consul's service mesh.
+    /// The kind of a task. It starts with `connect-proxy` for a proxy of Consul's service mesh.
     pub(super) kind: Text,
     pub(super) constraints: List<Rule>,
     pub(super) affinities: List<IgnoredAny>,

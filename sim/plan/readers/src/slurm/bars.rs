@@ -16,8 +16,8 @@ const FREE_TEXTS: [&str; 9] = [
     "WorkDir",
 ];
 
-/// The table with quotes where a cell needs them; `None` if it is no table with bars. `is_header`
-/// recognises the names of the columns.
+/// The table with quotes where a cell needs them; `None` if it is not a table with bars.
+/// `is_header` recognises the names of the columns.
 pub(super) fn quoted(text: &str, is_header: impl Fn(&[&str]) -> bool) -> Option<String> {
     let mut header: Option<Vec<&str>> = None;
     let mut table = String::with_capacity(text.len());

@@ -35,10 +35,10 @@ pub(super) struct Job {
     pub(super) id: String,
     pub(super) name: String,
     pub(super) partitions: Option<String>,
-    /// Empty if it waits.
+    /// The job's hosts; empty if the job is pending.
     pub(super) hosts: Vec<String>,
     pub(super) nodes: usize,
-    /// The number of equal jobs, of an array that waits.
+    /// The number of identical jobs in a pending array.
     pub(super) copies: usize,
     /// The sum over its nodes.
     pub(super) amounts: Amounts,
@@ -97,7 +97,7 @@ pub(super) fn job(record: &Record<'_>) -> Result<Option<Job>, String> {
     let is_new = !is_state(state);
     let is_capital = |letter: char| letter.is_ascii_uppercase() || "_+".contains(letter);
     if is_new && !state.chars().all(is_capital) {
-        return Err(format!("'{state}' is no state of a job"));
+        return Err(format!("'{state}' is not a job state"));
     }
     let hosts = match record.get(HOSTS) {
         // `squeue` prints the reason for waiting in parentheses.

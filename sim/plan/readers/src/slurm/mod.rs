@@ -48,7 +48,7 @@ pub(crate) fn read(documents: &[Document], inventory: &mut Inventory) -> Result<
                 let before = tasks;
                 tasks = tasks.saturating_add(job.nodes * job.copies);
                 if before / 4096 != tasks / 4096 {
-                    check_count(tasks, "tasks")?;
+                    check_count(tasks, "tasks").map_err(|error| error.to_string())?;
                 }
                 // `sacct` and `squeue` may both list a job.
                 jobs.insert((job.nodes, job.id.clone(), job.copies), job);
@@ -76,17 +76,17 @@ pub(crate) fn read(documents: &[Document], inventory: &mut Inventory) -> Result<
     if lacks_state {
         let text = "sinfo's output has no STATE, so drained nodes count as open and unlisted jobs \
                     are missed.";
-        inventory.given.doubts.push(text.to_owned());
+        inventory.given.warnings.push(text.to_owned());
     }
     if ended > 0 {
-        inventory.given.doubts.push(format!(
+        inventory.given.warnings.push(format!(
             "left out {} that ended. To place a whole history, save it without the column State.",
             counted(&ended, "job")
         ));
     }
     if jobs.values().any(|job| !job.hosts.is_empty()) {
         let text = "Slurm does not move a job that runs: a move stands for a requeue.";
-        inventory.given.doubts.push(text.to_owned());
+        inventory.given.warnings.push(text.to_owned());
     }
     Ok(())
 }
@@ -144,7 +144,11 @@ impl<'a> Reader<'a> {
             }
         }
         let wanted = job.model.as_deref().unwrap_or_default();
-        let models = self.inventory.models.bits(wanted)?;
+        let models = self
+            .inventory
+            .models
+            .bits(wanted)
+            .map_err(|error| error.to_string())?;
         let shares = self.shares(job);
         for copy in 1..=job.copies {
             let suffix = |of: usize, number| match of {
@@ -256,9 +260,9 @@ impl<'a> Reader<'a> {
             };
             self.inventory.add(task, name, true);
         }
-        let doubts = &mut self.inventory.given.doubts;
+        let warnings = &mut self.inventory.given.warnings;
         if !named.is_empty() {
-            doubts.push(format!(
+            warnings.push(format!(
                 "resources are in use without a listed job on {}. They count as a task that cannot \
                  be moved: add {} with --tasks.",
                 some_of(&named),
@@ -266,7 +270,7 @@ impl<'a> Reader<'a> {
             ));
         }
         if !guessed.is_empty() {
-            doubts.push(format!(
+            warnings.push(format!(
                 "the input lacks how much is in use on {}. Memory and GPUs count as used in \
                  proportion to the cpus, and all cpus where that is not listed either.",
                 some_of(&guessed)

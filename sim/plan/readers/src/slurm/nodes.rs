@@ -37,7 +37,7 @@ pub(super) fn add(record: &Record<'_>, nodes: &mut BTreeMap<String, Node>) -> Re
     };
     let hosts = texts::hosts(hosts)?;
     if nodes.len() / 4096 != (nodes.len() + hosts.len()) / 4096 {
-        check_count(nodes.len() + hosts.len(), "nodes")?;
+        check_count(nodes.len() + hosts.len(), "nodes").map_err(|error| error.to_string())?;
     }
     let node = Node::of(record, hosts.len())?;
     for host in hosts {

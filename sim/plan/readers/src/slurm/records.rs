@@ -4,7 +4,7 @@ use crate::Document;
 use tepui_plan::PlanError;
 use tepui_plan::input::files::Grid;
 
-/// The columns of `sinfo`. A table with others is a user's own list, which has more to it.
+/// The columns of `sinfo`. A table with any other column is a user's own list.
 const SINFO: &str = "ACTIVE_FEATURES ALLOCMEM ALLOCNODES AVAIL_FEATURES CLUSTER COMMENT CORES \
     CPUS(A/I/O/T) CPU_LOAD DEFAULTTIME EXTRA FREE_MEM GRES_USED GROUPS HOSTNAMES JOB_SIZE \
     MAX_CPUS_PER_NODE MEMORY NODELIST NODES(A/I) NODES(A/I/O/T) NODE_ADDR OVERSUBSCRIBE PARTITION \
@@ -48,7 +48,8 @@ fn score(names: &[&str]) -> usize {
     names.len() * usize::from(of_nodes || of_jobs)
 }
 
-/// Whether this is output of Slurm that is no table. It is recognised only to be refused.
+/// Whether this is Slurm output in a format other than a table. It is recognised only to be
+/// rejected.
 fn is_other_form(document: &Document) -> bool {
     let head = document.head().trim_start();
     let is_json = document.is_json() && document.has_key("meta") && document.has_key("plugin");

@@ -110,7 +110,7 @@ pub(super) fn tres<'a>(text: &'a str, name: &str) -> Option<&'a str> {
 pub(super) struct Gres {
     pub(super) gpus: i64,
     pub(super) models: Vec<String>,
-    /// The names of those that are no GPUs.
+    /// The names of the resources other than GPUs.
     pub(super) others: Vec<String>,
 }
 
@@ -142,7 +142,7 @@ pub(super) fn gres(text: &str) -> Result<Gres, String> {
                 typed += number;
                 gres.models.push(model.to_owned());
             }
-            // These are measurements.
+            // These are usage measurements, not resources.
             ["gpumem" | "gpuutil", ..] => {}
             _ => gres.others.push(words[0].to_owned()),
         }

@@ -99,7 +99,7 @@ impl<'a> Cluster<'a> {
         Ok(Cluster {
             shapes,
             asked: asked.collect::<Result<_, _>>()?,
-            frameworks: Frameworks::new((allocating, options.seed), agents, roles)?,
+            frameworks: Frameworks::new(allocating, options.seed, agents, roles)?,
             idle: workload.machines.iter().map(Machine::free).collect(),
             fragments: vec![None; workload.machines.len()],
             gpu_milli: workload.gpu_milli(),
@@ -119,12 +119,12 @@ impl<'a> Cluster<'a> {
 
     /// Runs one cycle: ends tasks whose time is over, gives up tasks that waited too long, and lets
     /// the allocator make offers, which frameworks use or decline immediately. Returns its steps.
-    pub(super) fn cycle(&mut self, second: u64, patience_s: u64, done: &mut Outcome) -> u64 {
+    pub(super) fn cycle(&mut self, second: u64, timeout_s: u64, done: &mut Outcome) -> u64 {
         self.steps = 0;
         self.end_tasks(second);
         for framework in &mut self.frameworks.all {
             framework.waiting.retain(|task| {
-                let stays = second < task.at_s + patience_s;
+                let stays = second < task.at_s + timeout_s;
                 done.failed += u64::from(!stays);
                 done.failed_large += u64::from(!stays && self.shapes[task.shape].gpus > 1);
                 stays
@@ -141,7 +141,8 @@ impl<'a> Cluster<'a> {
         for (number, mut offers) in received.into_iter().enumerate() {
             let mut wanted = self.wanted(number);
             for offer in &mut offers {
-                // Most offers are of no use, and numbers show that much faster than resources do.
+                // Most offers are useless, and comparing plain numbers detects that much faster
+                // than comparing resources.
                 let machine = offer.agent.slot() as usize;
                 if wanted.iter().any(|shape| self.fits(*shape, machine)) {
                     self.launch(number, offer, second, done);

@@ -111,7 +111,7 @@ fn advance(
         outcome.arrived += 1;
         outcome.arrived_large += u64::from(cluster.arrive(arrival));
     }
-    let steps = cluster.cycle(second, options.patience_s, outcome);
+    let steps = cluster.cycle(second, options.timeout_s, outcome);
     let point = cluster.look(second, measure);
     outcome.add(&point);
     if second.is_multiple_of((options.end_s() / POINTS).max(1)) {

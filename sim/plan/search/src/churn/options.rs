@@ -19,7 +19,7 @@ pub struct Options {
     /// The mean run time of tasks, in seconds. The longest run time is twice that.
     pub mean_s: u64,
     /// The time after which a waiting task is given up and counts as failed, in seconds.
-    pub patience_s: u64,
+    pub timeout_s: u64,
     /// The seed for tasks, times, and the order of agents if that is random.
     pub seed: u64,
 }
@@ -40,7 +40,7 @@ impl Options {
             ("--frameworks", self.frameworks as u64, 1_000),
             ("--load", u64::from(self.load_percent), 1_000),
             ("--mean", self.mean_s, 100_000),
-            ("--patience", self.patience_s, 1_000_000),
+            ("--patience", self.timeout_s, 1_000_000),
         ];
         match bounds
             .iter()

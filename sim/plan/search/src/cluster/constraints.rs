@@ -51,18 +51,19 @@ impl Eq for Constraint {}
 
 /// Why the text of a constraint is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("'{given}' is no constraint: {}", advice(.problem))]
+#[error("'{given}' is not a constraint: {}", advice(.problem))]
 pub struct BadConstraint {
     given: String,
     problem: ConstraintError,
 }
 
-/// The schedulers' texts are about lists in JSON, so some do not suit `field:OPERATOR:value`.
+/// Advice for an invalid constraint. The schedulers' messages describe JSON lists, so some do not
+/// suit `field:OPERATOR:value`.
 fn advice(problem: &ConstraintError) -> String {
     use ConstraintError::{Field, Missing, Parts, Unused};
     match problem {
         Parts => "write rack:GROUP_BY:3, hostname:UNIQUE or zone:LIKE:z[12]".to_owned(),
-        Field => "it begins with no hostname or attribute".to_owned(),
+        Field => "it does not start with hostname or an attribute".to_owned(),
         ConstraintError::Operator(name) => format!(
             "there is no operator '{name}': use UNIQUE, CLUSTER, GROUP_BY, LIKE, UNLIKE, MAX_PER, \
              IS or EQUALS"
@@ -114,8 +115,8 @@ impl FromStr for Constraint {
 }
 
 /// The cases that existing plans rely on, and that a scheduler rejects or reads differently: a
-/// count of 0, patterns over Unicode without a scheduler's size limit, and `CLUSTER` with an exact
-/// text.
+/// count of 0, Unicode patterns without a scheduler's size limit, and `CLUSTER` with an exact
+/// string.
 fn planner_only(written: &tepui_workload::Constraint) -> Option<Condition> {
     let value = written.value.as_deref();
     let value = value.filter(|value| !value.is_empty() && !written.field.is_empty())?;
@@ -141,7 +142,7 @@ impl Constraint {
         }
     }
 
-    /// `hostname:UNIQUE` for an application that is no per-host daemon, on however many hosts.
+    /// `hostname:UNIQUE` for an application that is not a per-host daemon, on any number of hosts.
     #[must_use]
     pub fn replicas() -> Constraint {
         Constraint {
@@ -296,9 +297,9 @@ impl Spread {
         self.forbids_move(machine, None)
     }
 
-    /// The same if an instance leaves `from` once the new one runs. `GROUP_BY` then requires that
-    /// the groups are even both before and after the old instance has left. Otherwise each move
-    /// could make them less even.
+    /// Like [`Spread::forbids`], if an instance leaves `from` once the new one runs. `GROUP_BY`
+    /// then requires that the groups are even both before and after the old instance has left.
+    /// Otherwise each move could make them less even.
     pub(super) fn forbids_move(&self, machine: usize, from: Option<usize>) -> Option<&Constraint> {
         let mut all = self.constraints.iter();
         let found = all.find(|one| !one.allows(machine, from));

@@ -68,7 +68,7 @@ impl Daemons {
         }
         let found = tasks.iter().filter_map(|(application, (running, coming))| {
             let constraints = &snapshot.constraints[*application];
-            let daemon = Daemon::find(snapshot, (running, coming), constraints)?;
+            let daemon = Daemon::find(snapshot, running, coming, constraints)?;
             Some((Arc::clone(application), daemon))
         });
         Daemons {
@@ -161,7 +161,8 @@ impl Daemon {
     /// The application as a daemon; `None` if it is not a daemon.
     fn find(
         snapshot: &Snapshot,
-        (running, coming): (&[&Running], &[&Task]),
+        running: &[&Running],
+        coming: &[&Task],
         constraints: &[Constraint],
     ) -> Option<Daemon> {
         let tasks = running.iter().map(|one| &one.task);

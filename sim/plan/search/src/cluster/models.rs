@@ -1,5 +1,6 @@
 //! Assigns a bit to each GPU model.
 
+use crate::InvalidValue;
 use tepui_core::placement::Models;
 
 /// The maximum number of GPU models: each has a bit of its own.
@@ -14,7 +15,7 @@ impl ModelNames {
     ///
     /// # Errors
     /// If there are too many models.
-    pub fn bit(&mut self, name: &str) -> Result<Models, String> {
+    pub fn bit(&mut self, name: &str) -> Result<Models, InvalidValue> {
         let bit = match self.0.iter().position(|model| model == name) {
             Some(bit) => bit,
             None if self.0.len() < MODELS_MAX => {
@@ -22,9 +23,10 @@ impl ModelNames {
                 self.0.len() - 1
             }
             None => {
-                return Err(format!(
-                    "'{name}' is one GPU model too many, of {MODELS_MAX}"
-                ));
+                return Err(InvalidValue::TooManyModels {
+                    name: name.to_owned(),
+                    max: MODELS_MAX,
+                });
             }
         };
         Ok(Models(1 << bit))
@@ -34,7 +36,7 @@ impl ModelNames {
     ///
     /// # Errors
     /// If there are too many models.
-    pub fn bits(&mut self, names: &str) -> Result<Models, String> {
+    pub fn bits(&mut self, names: &str) -> Result<Models, InvalidValue> {
         let mut bits = Models::default();
         for name in names
             .split('|')

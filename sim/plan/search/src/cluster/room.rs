@@ -13,7 +13,7 @@ pub(super) struct Room {
     parts: Vec<Part>,
     /// The unreserved resources of the machine.
     open: Amounts,
-    /// Used by roles without a reservation on this machine.
+    /// The resources used by roles without a reservation on this machine.
     taken: Amounts,
     /// The free part of `open`.
     left: Amounts,

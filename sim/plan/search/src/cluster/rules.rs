@@ -157,7 +157,7 @@ pub struct Rules {
     /// All roles with reservations, sorted.
     reserving: Vec<Arc<str>>,
     limits: Vec<Limit>,
-    /// Clones share each of these until they change it.
+    /// The constraints of each application. Clones share them until they are changed.
     spreads: Vec<Arc<Spread>>,
     spread_of: Arc<BTreeMap<Arc<str>, usize>>,
 }
@@ -283,7 +283,8 @@ impl Rules {
         self.has_free(machine, free, tenant) && self.beyond(machine, tenant).is_none()
     }
 
-    /// The same, also without regard to limits. Tasks on other machines do not change this.
+    /// Like [`Rules::has_room`], but also ignores limits. Tasks on other machines do not affect the
+    /// result.
     #[must_use]
     pub fn has_free(&self, machine: usize, free: &Free, tenant: &Tenant) -> bool {
         let suffices = |room: &Room| room.available(&tenant.chain).contains(&tenant.asked);
@@ -345,7 +346,11 @@ impl Rules {
             .limits
             .iter()
             .map(|(one, most)| times(most - limit.used[*one], tenant.asked[*one]));
-        each.min().filter(|_| tenant.chain.is_empty())
+        if tenant.chain.is_empty() {
+            each.min()
+        } else {
+            None
+        }
     }
 
     /// Whether a constraint forbids one more task on a machine. A task that starts or ends on
@@ -355,7 +360,7 @@ impl Rules {
         self.waits_to_move(machine, tenant, None)
     }
 
-    /// The same for a task that leaves `from` once it runs on the new machine.
+    /// Like [`Rules::waits`], for a task that leaves `from` once it runs on the new machine.
     pub(crate) fn waits_to_move(&self, to: usize, tenant: &Tenant, from: Option<usize>) -> bool {
         let spread = self.spread(tenant);
         spread.is_some_and(|spread| spread.forbids_move(to, from).is_some())

@@ -43,11 +43,11 @@ impl Running {
 /// A cluster at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Snapshot {
-    /// Sorted by name.
+    /// The machines, sorted by name.
     pub machines: Vec<Machine>,
     /// The names of GPU models, as in [`Workload::models`].
     pub models: Vec<String>,
-    /// Sorted by the names of tasks.
+    /// The running tasks, sorted by name.
     pub running: Vec<Running>,
     /// The settings of roles.
     pub roles: Roles,

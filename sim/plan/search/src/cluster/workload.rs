@@ -15,9 +15,9 @@ use tepui_core::placement::{Class, Free, Measure, Models, Shape, typical};
 /// The machines of a cluster, and the tasks to place on them.
 #[derive(Clone, Debug)]
 pub struct Workload {
-    /// Sorted by name.
+    /// The machines, sorted by name.
     pub machines: Vec<Machine>,
-    /// Sorted by name.
+    /// The machines, sorted by name.
     pub tasks: Vec<Task>,
     /// The names of GPU models; bit `n` of [`Models`] is the `n`th.
     pub models: Vec<String>,
@@ -212,9 +212,9 @@ pub fn arrivals_up_to_load<'a>(
         .copied()
         .scan(there, move |arrived, task| {
             // The task that reaches the load is included.
-            let goes_on = bound == 0 || 100 * *arrived < bound;
+            let should_continue = bound == 0 || 100 * *arrived < bound;
             let shape = workload.shape_of[task];
             *arrived += workload.shapes[shape].gpu_milli_total();
-            goes_on.then_some(task)
+            should_continue.then_some(task)
         })
 }

@@ -25,7 +25,7 @@ pub fn balance(snapshot: &Snapshot, terms: &Terms, most: usize, budget: &Budget)
         let load = |machine: &usize| load(snapshot, &board, *machine, None);
         let left = (0..board.free.len()).filter(|one| terms.open[*one] && !stuck.contains(one));
         let Some(from) = left.max_by(|one, other| load(one).total_cmp(&load(other))) else {
-            // Later moves may have made room for the tasks of these machines.
+            // Retry the stuck machines if later moves may have freed capacity for their tasks.
             if std::mem::replace(&mut made, board.moves.len()) == made {
                 break;
             }
@@ -81,15 +81,15 @@ fn best_move(snapshot: &Snapshot, board: &Board<'_>, from: usize) -> Option<(usi
     each.min().map(|(_, _, task, to)| (task, to))
 }
 
-/// Those movable `tasks` for which no open machine has room. Their own machines must be closed.
-/// The largest are placed first, so a better packing may exist.
+/// The movable `tasks` that fit on no open machine. Their own machines must be closed. The largest
+/// are placed first, so a better packing may exist.
 #[must_use]
 pub fn without_room(snapshot: &Snapshot, terms: &Terms, tasks: &[usize]) -> BTreeSet<usize> {
     let mut board = Board::new(snapshot, terms);
     let mut tasks = Vec::from_iter(tasks.iter().copied().filter(|task| terms.movable[*task]));
     tasks
         .sort_by_key(|task| Reverse((board.shape(*task).cpu_milli, board.shape(*task).memory_mib)));
-    // A scheduler does not count tasks that leave, neither for constraints nor for room.
+    // A scheduler ignores departing tasks, both for constraints and for capacity.
     tasks.iter().for_each(|task| board.lift(*task));
     board.stays_even = false;
     tasks.retain(|task| board.first(*task).map(|at| board.put(*task, at)).is_none());

@@ -1,4 +1,4 @@
-//! A copy of the cluster on which moves are tried and taken back.
+//! A working copy of the cluster on which moves are tried and undone.
 
 use super::moves::{Move, Terms};
 use crate::budget::Budget;
@@ -86,7 +86,7 @@ impl<'a> Board<'a> {
         self.trees.clear();
     }
 
-    /// Charges the work so far to a budget. Returns whether the search may go on.
+    /// Charges the work so far to a budget. Returns whether the search may continue.
     pub(super) fn spend(&mut self, budget: &Budget) -> bool {
         budget.spend(take(&mut self.steps))
     }
@@ -145,7 +145,7 @@ impl<'a> Board<'a> {
         self.put(task, at);
     }
 
-    /// Takes back all moves after the first `kept`, and returns them.
+    /// Undoes all moves after the first `kept`, and returns them.
     pub(super) fn undo(&mut self, kept: usize) -> Vec<Move> {
         let moves = self.moves.split_off(kept);
         for (step, devices) in moves.iter().zip(self.used.split_off(kept)).rev() {
@@ -156,7 +156,7 @@ impl<'a> Board<'a> {
         moves
     }
 
-    /// The place of a task on a machine with room for it.
+    /// The default placement of a task on a machine on which it fits.
     pub(super) fn usual(&self, task: usize, place: usize) -> Placement {
         let devices = self.free[place].usual_devices(self.shape(task));
         Placement { place, devices }
@@ -167,7 +167,7 @@ impl<'a> Board<'a> {
         self.would_allow(task, machine, &self.free[machine])
     }
 
-    /// The same if the machine had these free resources.
+    /// Whether a task could go to a machine if the machine had these free resources.
     pub(super) fn would_allow(&self, task: usize, machine: usize, free: &Free) -> bool {
         let tenant = self.tenant(task);
         let from = self.at[task].place;
@@ -199,7 +199,7 @@ impl<'a> Board<'a> {
             .remove(&key)
             .unwrap_or_else(|| Tournament::new(self.free.len()));
         let ((mut marks, mark), changes) = (take(&mut self.marks), take(&mut self.changes));
-        tree.update(&changes, (&mut marks, mark + 1), |rank| {
+        tree.update(&changes, &mut marks, mark + 1, |rank| {
             let one = self.order[rank];
             self.steps += 2;
             match self.open[one] && self.rules.has_free(one, &self.free[one], self.tenant(task)) {

@@ -32,7 +32,7 @@ pub enum Goal {
     Fragments,
     /// Machines without tasks.
     Machines,
-    /// Room for more tasks of a shape.
+    /// Capacity for more tasks of a shape.
     Headroom(Shape),
 }
 
@@ -163,7 +163,8 @@ impl Defragmented {
     }
 }
 
-/// Searches for moves. After the budget has ended, only machines that were seen before give tasks.
+/// Searches for moves. After the budget is exhausted, tasks are moved only from machines that were
+/// already evaluated.
 #[must_use]
 pub fn defragment(
     snapshot: &Snapshot,
@@ -204,7 +205,7 @@ pub fn defragment(
         while let Some(rank) = best(&seen) {
             board.steps += seen.len() as u64 / 4;
             let (group, age) = seen[rank].take().expect("it is the best");
-            let goes_on = board.spend(budget);
+            let should_continue = board.spend(budget);
             let now = match age == groups.len() {
                 true if !enough(&group) => break,
                 true => Some(group),
@@ -212,7 +213,7 @@ pub fn defragment(
             };
             let Some(group) = now else { continue };
             // Without a budget, the group is not compared with the others again.
-            if age == groups.len() || !goes_on && enough(&group) {
+            if age == groups.len() || !should_continue && enough(&group) {
                 for step in &group.moves {
                     let place = step.to;
                     let devices = step.devices;
@@ -220,9 +221,9 @@ pub fn defragment(
                     search.loose[step.task] = false;
                 }
                 groups.push(group.clone());
-                seen[rank] = goes_on.then_some((group, age));
+                seen[rank] = should_continue.then_some((group, age));
             } else {
-                seen[rank] = goes_on.then_some((group, groups.len()));
+                seen[rank] = should_continue.then_some((group, groups.len()));
             }
         }
     }

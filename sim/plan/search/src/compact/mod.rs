@@ -137,11 +137,15 @@ impl<'a> Compaction<'a> {
         let rooms: Vec<Free> = self.workload.machines.iter().map(Machine::free).collect();
         let by_sizes = least_machines(&tasks, &rooms, self.allowed_pending())?;
         let machines = self.hosts().max(by_sizes.machines);
-        let by = by_sizes.by.filter(|_| machines == by_sizes.machines);
+        let by = if machines == by_sizes.machines {
+            by_sizes.by
+        } else {
+            None
+        };
         Some(Bound { machines, by })
     }
 
-    /// How many hosts the application needs that may have only so many instances on each.
+    /// The most hosts that an application needs because it limits its instances per host.
     fn hosts(&self) -> usize {
         let demands = &self.workload.demands;
         let instances = tally(self.shapes.iter().map(|one| &*demands[*one].application));
@@ -161,10 +165,11 @@ impl<'a> Compaction<'a> {
         Some(self.machines_within(&[seed], &Budget::default()).ok()?[0])
     }
 
-    /// The same for each seed, by bisection. If the budget ends, fewer machines may be enough.
+    /// Like [`Compaction::machines`] for each seed, by bisection. If the budget is exhausted, fewer
+    /// machines may be enough.
     ///
     /// # Errors
-    /// How many tasks have no place on all machines, if these are too many.
+    /// The number of unplaced tasks on all machines, if there are too many.
     pub fn machines_within(&self, seeds: &[u64], budget: &Budget) -> Result<Vec<usize>, usize> {
         let all: Vec<usize> = (0..self.workload.machines.len()).collect();
         let (is_enough, mut steps) = self.is_enough(all.clone());

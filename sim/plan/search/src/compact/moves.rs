@@ -35,7 +35,10 @@ impl Move {
     /// Moves a task if all rules allow it on the new machine while it still runs on the old one.
     /// Returns whether they do.
     pub(crate) fn make(&self, running: &Running, Occupied { free, rules }: &mut Occupied) -> bool {
-        let Some(there) = free.get_mut(self.to).filter(|_| self.to != self.from) else {
+        if self.to == self.from {
+            return false;
+        }
+        let Some(there) = free.get_mut(self.to) else {
             return false;
         };
         let tenant = rules.tenant(&Demand::of(&running.task));
@@ -61,7 +64,7 @@ pub enum Blocked {
     #[error("move {0}: the task does not run there")]
     NotThere(usize),
     /// The task does not fit on its new machine, or may not run there.
-    #[error("move {0}: the task has no room there, or may not go there")]
+    #[error("move {0}: the task does not fit there, or may not go there")]
     NoRoom(usize),
 }
 

@@ -1,7 +1,7 @@
-//! Finds few moves after which waiting tasks have a place, such as a new daemon on full hosts.
+//! Finds a few moves after which waiting tasks fit, such as a new daemon on full hosts.
 //!
-//! Machines are tried in the order of how many tasks must leave them at least. At first these tasks
-//! go only where there is room. After that, they may push others aside.
+//! Machines are tried in the order of the fewest tasks that must leave them. At first these tasks
+//! move only into free capacity. After that, they may displace others.
 
 use super::moves::{Move, Terms};
 use crate::budget::Budget;
@@ -11,13 +11,13 @@ use crate::place::{Crowd, Placement};
 use std::collections::BTreeSet;
 use tepui_core::placement::Amounts;
 
-/// How deep chains of tasks may go that push each other aside, one depth after the other.
+/// The depths to try, in order, for chains of tasks that displace each other.
 pub(super) const DEPTHS: [usize; 2] = [0, 2];
 
 /// How many more tasks may leave a machine than its sums require: the largest may fit nowhere.
 const EXTRA: [usize; 5] = [0, 1, 2, 4, 8];
 
-/// How many moves are tried to make room for one task on one machine.
+/// How many moves are tried to free capacity for one task on one machine.
 const TRIES: usize = 100;
 
 /// How often others may be pushed aside for one of these moves.
@@ -32,7 +32,7 @@ pub struct RoomMade {
     pub places: Vec<Option<Placement>>,
     /// How many tasks got a place without moves.
     pub at_once: usize,
-    /// No fewer moves make room for the tasks that have a place.
+    /// A lower bound for the number of moves needed for the placed tasks.
     pub least: usize,
 }
 
@@ -52,7 +52,8 @@ pub fn make_room(
     let tenant = |index: usize| rules.tenant(&Demand::of(task(index)));
     let mut order: Vec<usize> = (running..running + waiting.len()).collect();
     mover.crowd.largest_first(&mut order);
-    // A daemon has no choice of hosts, so others must not take its room.
+    // Place daemons first: they have no choice of hosts, so other tasks must not take their
+    // capacity.
     order.sort_by_cached_key(|one| !is_alone(snapshot, &task(*one).application));
     let (demands, numbers) = numbered(order.iter().map(|one| Demand::of(task(*one))));
     let mut kinds: Vec<_> = demands.into_iter().map(|one| (one, Vec::new())).collect();
@@ -79,7 +80,7 @@ pub fn make_room(
         for (demand, tasks) in &kinds {
             budget.tell(format!("{placed} of {all} waiting tasks have a place"));
             let alone = is_alone(snapshot, &demand.application);
-            placed += mover.seat_all(tasks, (&mut rules, demand), (depth, alone));
+            placed += mover.seat_all(tasks, &mut rules, demand, depth, alone);
         }
     }
     let mut places = vec![None; waiting.len()];
@@ -131,7 +132,7 @@ pub fn hosts_without(snapshot: &Snapshot, demand: &Demand) -> Option<usize> {
     is_alone(snapshot, &demand.application).then_some(hosts.len())
 }
 
-/// A lower bound for the moves that make room for `count` tasks like this one. Each move leaves
+/// A lower bound for the moves that free capacity for `count` tasks like this one. Each move leaves
 /// one machine, so the moves of different machines add up.
 fn least_moves(snapshot: &Snapshot, crowd: &Crowd, kind: (&Demand, usize), count: usize) -> usize {
     let (demand, task) = kind;
@@ -155,7 +156,8 @@ fn least_moves(snapshot: &Snapshot, crowd: &Crowd, kind: (&Demand, usize), count
     each.iter().take(if alone { count } else { 1 }).sum()
 }
 
-/// The tasks that may leave a machine, the smallest first: they take the least room elsewhere.
+/// The tasks that may leave a machine, the smallest first, because they are the easiest to place
+/// elsewhere.
 fn loose_on(crowd: &Crowd, machine: usize) -> Vec<usize> {
     let mut tasks = crowd.tasks_on(machine).to_vec();
     tasks.retain(|task| crowd.loose[*task]);
@@ -223,7 +225,8 @@ impl<'a> Mover<'a> {
         moves.collect()
     }
 
-    /// The ways to make room for a task, the best first: how many tasks may leave which machine.
+    /// The ways to free capacity for a task, the best first: how many tasks may leave which
+    /// machine.
     pub(super) fn ways(&mut self, task: usize, among: impl Fn(usize) -> bool) -> Vec<[usize; 2]> {
         self.crowd.open.clone_from(&self.terms.open);
         let crowd = &self.crowd;
@@ -244,20 +247,24 @@ impl<'a> Mover<'a> {
         ways
     }
 
-    /// Makes room for the tasks of a kind that still wait. Returns how many more have a place.
-    /// `rules` count the instances of their application.
+    /// Frees capacity for the waiting tasks of a kind. Returns how many more are placed. `rules`
+    /// count the instances of their application.
     fn seat_all(
         &mut self,
         tasks: &[usize],
-        (rules, demand): (&mut Rules, &Demand),
-        (depth, alone): (usize, bool),
+        rules: &mut Rules,
+        demand: &Demand,
+        depth: usize,
+        alone: bool,
     ) -> usize {
         let mut tasks = tasks.to_vec();
         tasks.retain(|task| self.crowd.machine_of(*task).is_none());
         let all = tasks.len();
         let tenant = rules.tenant(demand);
         let mut before = usize::MAX;
-        while let Some(first) = tasks.last().filter(|_| tasks.len() < before) {
+        while let Some(first) = tasks.last()
+            && tasks.len() < before
+        {
             before = tasks.len();
             let ways = self.ways(*first, |machine| !rules.waits(machine, &tenant));
             let hosts: BTreeSet<usize> = ways.iter().map(|[_, machine]| *machine).collect();
@@ -266,7 +273,8 @@ impl<'a> Mover<'a> {
                 hosts.iter().for_each(|one| self.crowd.open[*one] = false);
             }
             for way @ [_, machine] in ways {
-                while let Some(task) = tasks.last().filter(|_| !rules.waits(machine, &tenant))
+                while let Some(task) = tasks.last()
+                    && !rules.waits(machine, &tenant)
                     && self.seat(*task, way, depth)
                 {
                     rules.add(machine, &tenant);
@@ -283,7 +291,7 @@ impl<'a> Mover<'a> {
         let was_open = self.crowd.open[machine];
         let tasks = loose_on(&self.crowd, machine);
         let count = count.min(self.most - self.made);
-        let is_found = self.clear((task, machine), &tasks, (count, depth), &mut { TRIES });
+        let is_found = self.clear(task, machine, &tasks, count, depth, &mut { TRIES });
         let steps = self.crowd.steps()[before..].to_vec();
         let made = self.made + steps.iter().filter(|step| step.from.is_some()).count();
         self.crowd.open[machine] = was_open;
@@ -299,9 +307,11 @@ impl<'a> Mover<'a> {
     /// Moves at most `count` of `tasks` away from a machine, until the task can go there.
     fn clear(
         &mut self,
-        (task, machine): (usize, usize),
+        task: usize,
+        machine: usize,
         tasks: &[usize],
-        (count, depth): (usize, usize),
+        count: usize,
+        depth: usize,
         tries: &mut usize,
     ) -> bool {
         self.crowd.open[machine] = true;
@@ -322,7 +332,7 @@ impl<'a> Mover<'a> {
             let before = self.crowd.steps().len();
             (self.crowd.open[machine], self.crowd.effort) = (false, EFFORT);
             if self.crowd.settle(*other, depth, self.budget)
-                && self.clear((task, machine), rest, (count - 1, depth), tries)
+                && self.clear(task, machine, rest, count - 1, depth, tries)
             {
                 return true;
             }

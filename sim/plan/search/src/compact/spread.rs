@@ -97,7 +97,7 @@ fn uneven(counts: &[usize], skew: usize) -> usize {
 }
 
 /// At most `most` moves, in order, after which fewer instances violate their constraints. Other
-/// tasks make room where that is needed.
+/// tasks are moved too where that is needed.
 #[must_use]
 pub fn spread(snapshot: &Snapshot, terms: &Terms, most: usize, budget: &Budget) -> Vec<Move> {
     let mut mover = Mover::new(snapshot, terms, &[], most, budget);
@@ -106,7 +106,8 @@ pub fn spread(snapshot: &Snapshot, terms: &Terms, most: usize, budget: &Budget) 
     let rules = snapshot.rules();
     let violated: BTreeSet<&Arc<str>> = violated.iter().map(|one| &one.application).collect();
     all.retain(|application, _| violated.contains(application));
-    // Instances of these applications move only to repair them, not to make room.
+    // Instances of these applications move only to repair their own constraints, not to free
+    // capacity.
     (all.values().flatten()).for_each(|task| mover.crowd.loose[*task] = false);
     for (number, (application, mut tasks)) in all.into_iter().enumerate() {
         budget.tell(format!("{number} of {} applications", violated.len()));

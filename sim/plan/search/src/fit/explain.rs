@@ -1,7 +1,8 @@
 //! Explains in sentences why tasks of one shape do not fit.
 
 use super::occupied::WhyNot;
-use super::release::{Found, place_all};
+use super::release::{FitResult, place_all};
+use crate::PlanError;
 use crate::budget::Budget;
 use crate::cluster::{ModelNames, Obstacle, amount_alone, shape_in_words};
 use crate::input::{Ask, Wanted, read_master};
@@ -11,7 +12,7 @@ use tepui_core::words::{self, by_number};
 /// One sentence on whether all requested tasks fit. For a shape without a count, it says how many
 /// such tasks fit if no other shape without a count is added.
 #[must_use]
-pub fn verdict(found: &[Found]) -> String {
+pub fn verdict(found: &[FitResult]) -> String {
     if let [one] = found
         && one.wanted.count.is_none()
     {
@@ -21,9 +22,9 @@ pub fn verdict(found: &[Found]) -> String {
             fit => format!("{fit} more tasks of this shape fit."),
         };
     }
-    let (counted, open): (Vec<&Found>, Vec<&Found>) =
+    let (counted, open): (Vec<&FitResult>, Vec<&FitResult>) =
         found.iter().partition(|one| one.wanted.count.is_some());
-    let missing = |found: &&Found| found.wanted.count.map_or(0, |count| count - found.fit);
+    let missing = |found: &&FitResult| found.wanted.count.map_or(0, |count| count - found.fit);
     let wanted: i64 = counted.iter().filter_map(|found| found.wanted.count).sum();
     let missing: i64 = counted.iter().map(missing).sum();
     let tasks = words::counted(&wanted, "task");
@@ -47,15 +48,15 @@ pub fn verdict(found: &[Found]) -> String {
         })
         .collect();
     let room = match counted.is_some() {
-        true => "Beside that, there is room",
-        false => "There is room",
+        true => "Beside that, there is capacity",
+        false => "There is capacity",
     };
     let open = (!each.is_empty()).then(|| format!("{room} {}.", each.join(", or ")));
     let both: Vec<String> = counted.into_iter().chain(open).collect();
     both.join(" ")
 }
 
-fn name(found: &Found) -> String {
+fn name(found: &FitResult) -> String {
     match &*found.wanted.application {
         "" => shape_in_words(&found.wanted.shape),
         application => format!("{application} ({})", shape_in_words(&found.wanted.shape)),
@@ -64,7 +65,7 @@ fn name(found: &Found) -> String {
 
 /// How many tasks fit, and how many would fit if all free resources were on one machine.
 #[must_use]
-pub fn headline(found: &Found) -> String {
+pub fn headline(found: &FitResult) -> String {
     let wanted = &found.wanted;
     let of = wanted
         .count
@@ -80,7 +81,7 @@ pub fn headline(found: &Found) -> String {
 /// On how many machines one more task of this shape fits, and what prevents it on the other
 /// machines.
 #[must_use]
-pub fn obstacles(found: &Found) -> Vec<String> {
+pub fn obstacles(found: &FitResult) -> Vec<String> {
     let why = &found.why;
     let all = words::counted(&why.machines, "machine");
     let mut lines = vec![match why.would_take {
@@ -101,7 +102,7 @@ pub fn why_waiting(
     wanted: &Wanted,
     role: &str,
     ask: Ask<'_>,
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, PlanError> {
     let found = fit_now(masters, wanted, role, ask)?;
     Ok(found.map_or_else(
         || vec!["no agent is registered yet".to_owned()],
@@ -119,8 +120,8 @@ pub fn fit_now(
     wanted: &Wanted,
     role: &str,
     ask: Ask<'_>,
-) -> Result<Option<Found>, String> {
-    let given = read_master(masters, ask).map_err(|error| error.to_string())?;
+) -> Result<Option<FitResult>, PlanError> {
+    let given = read_master(masters, ask)?;
     let mut snapshot = given.snapshot;
     if snapshot.machines.is_empty() {
         return Ok(None);
@@ -133,7 +134,7 @@ pub fn fit_now(
 
 /// What prevents one more task, and on how many machines.
 #[must_use]
-pub fn in_the_way(found: &Found) -> Vec<(String, usize)> {
+pub fn in_the_way(found: &FitResult) -> Vec<(String, usize)> {
     let obstacles = found.why.obstacles.iter();
     let named = obstacles.map(|(obstacle, machines)| (obstacle_in_words(obstacle), *machines));
     named.collect()
@@ -145,7 +146,7 @@ pub fn obstacle_in_words(obstacle: &Obstacle) -> String {
     match obstacle {
         Obstacle::Closed => "away, drained or without disk space".to_owned(),
         Obstacle::Short(resource) => format!("{resource}: too little is free"),
-        Obstacle::Model => "no GPU of a model that will do".to_owned(),
+        Obstacle::Model => "no GPU of an accepted model".to_owned(),
         Obstacle::Reserved(resource) => format!("{resource}: reserved for other roles"),
         Obstacle::Constraint(constraint) => format!("not allowed by {constraint}"),
         Obstacle::Limit(role, resource) => {
@@ -154,9 +155,9 @@ pub fn obstacle_in_words(obstacle: &Obstacle) -> String {
     }
 }
 
-fn explained(found: &Found) -> Vec<String> {
+fn explained(found: &FitResult) -> Vec<String> {
     if found.fits() {
-        return vec!["there is room: the next offer is awaited".to_owned()];
+        return vec!["there is capacity: waiting for the next offer".to_owned()];
     }
     let why = &found.why;
     let reasons = why.obstacles.iter();
@@ -187,8 +188,8 @@ fn reason(obstacle: &Obstacle, machines: usize, why: &WhyNot) -> String {
             let [least, median] =
                 [short.least, short.median].map(|amount| amount_alone(*resource, amount));
             format!(
-                "; {least} more is needed at least, {median} at the median; on {} nothing else is \
-                 in the way",
+                "; {least} more is needed at least, {median} at the median; on {} nothing else \
+                 is blocking",
                 short.alone
             )
         }
@@ -199,7 +200,7 @@ fn reason(obstacle: &Obstacle, machines: usize, why: &WhyNot) -> String {
         Obstacle::Short(resource) => {
             format!("{resource}: too little on {machines}{}", missing(resource))
         }
-        Obstacle::Model => format!("{} no GPU of a model that will do", form("has", "have")),
+        Obstacle::Model => format!("{} no GPU of an accepted model", form("has", "have")),
         Obstacle::Reserved(resource) => format!(
             "{resource}: on {machines} enough is free, but reserved for other roles{}",
             missing(resource)

@@ -8,7 +8,7 @@ mod release;
 pub mod stranded;
 
 pub use occupied::{Cause, Occupied, Shortfall, WhyNot, by_totals, fit_more};
-pub use release::{Found, demands, place_all};
+pub use release::{FitResult, demands, place_all};
 
 use crate::cluster::{Demand, Snapshot, Workload};
 use std::collections::BTreeMap;

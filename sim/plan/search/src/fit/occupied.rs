@@ -18,7 +18,7 @@ pub enum Cause {
 /// How many more tasks of one kind fit on a machine, and why no more do.
 pub(super) type Fits = (i64, Cause);
 
-/// The same as [`on_machine`], but without its divisions if cpus are short, as they mostly are.
+/// Like [`on_machine`], but skips the divisions if too few cpus are free, which is the common case.
 #[inline]
 pub(super) fn on_full_machine(free: &Free, shape: &Shape) -> (i64, Lacks) {
     let is_short = shape.cpu_milli > free.cpu_milli.max(0);
@@ -98,7 +98,7 @@ impl Occupied {
         (fit, Cause::Lacks(lacks))
     }
 
-    /// The same for each machine. It depends only on the shape and the role.
+    /// [`Occupied::fits_on`] for each machine. It depends only on the shape and the role.
     pub(super) fn fits(&self, tenant: &Tenant) -> Vec<Fits> {
         let all = 0..self.free.len();
         all.map(|machine| self.fits_on(machine, tenant)).collect()
@@ -219,10 +219,10 @@ impl Occupied {
                 waiting.push(machine);
             }
         }
-        // The `waiting` machines have room, but the role's limit blocks them. If a task was placed
-        // nevertheless, it uses resources reserved for its role, which count towards the limit
-        // already. The `waiting` machines stay in the group for as long as another machine accepts
-        // tasks.
+        // The `waiting` machines have capacity, but the role's limit blocks them. If a task was
+        // placed nevertheless, it uses resources reserved for its role, which already count towards
+        // the limit. The `waiting` machines stay in the group for as long as another machine
+        // accepts tasks.
         if placed.is_some() {
             group.splice(0..0, waiting.into_iter().rev());
         }

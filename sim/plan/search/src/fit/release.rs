@@ -1,6 +1,7 @@
 //! Checks whether the tasks of several applications fit at the same time.
 
 use super::occupied::{Cause, Occupied, WhyNot};
+use crate::InvalidValue;
 use crate::budget::Budget;
 use crate::cluster::{Demand, ModelNames, Snapshot, Tenant};
 use crate::input::Wanted;
@@ -16,8 +17,8 @@ const ORDERS_MAX: usize = 24;
 
 /// How many tasks of one entry of the user's list fit, and why no more fit.
 #[derive(Clone, Debug)]
-pub struct Found {
-    /// What was wanted.
+pub struct FitResult {
+    /// The requested tasks.
     pub wanted: Wanted,
     /// The role of the tasks.
     pub role: Arc<str>,
@@ -38,7 +39,7 @@ pub struct Found {
     pub orders: Option<usize>,
 }
 
-impl Found {
+impl FitResult {
     /// Whether all wanted tasks fit, or at least one if there is no count.
     #[must_use]
     pub fn fits(&self) -> bool {
@@ -53,7 +54,7 @@ pub fn demands(
     wanted: &[Wanted],
     role: &str,
     models: &mut ModelNames,
-) -> Result<Vec<Demand>, String> {
+) -> Result<Vec<Demand>, InvalidValue> {
     let mut demands = Vec::new();
     for (number, wanted) in wanted.iter().enumerate() {
         let mut demand = wanted.demand(models, role)?;
@@ -65,10 +66,8 @@ pub fn demands(
             let known = snapshot.constraints.entry(name);
             let known = known.or_insert_with(|| wanted.constraints.clone());
             if *known != wanted.constraints {
-                return Err(format!(
-                    "'{}' runs with other constraints; leave them out to keep those",
-                    demand.application
-                ));
+                let application = demand.application.to_string();
+                return Err(InvalidValue::ConflictingConstraints(application));
             }
         }
         demands.push(demand);
@@ -76,10 +75,10 @@ pub fn demands(
     Ok(demands)
 }
 
-/// Places all wanted tasks with a count on a cluster, in the given order. If not all of them fit,
-/// other orders are tried while the budget lasts, and the result with the fewest tasks without a
-/// place counts. After that, each entry without a count is tried by itself, because it takes all
-/// the room that is left. Tasks without a role get `role`.
+/// Places all requested tasks with a count on a cluster, in the given order. If not all of them
+/// fit, other orders are tried while the budget lasts, and the result with the fewest unplaced
+/// tasks is used. After that, each entry without a count is tried alone, because it takes all
+/// remaining capacity. Tasks without a role get `role`.
 ///
 /// # Errors
 /// The same errors as [`demands`].
@@ -89,17 +88,17 @@ pub fn place_all(
     role: &str,
     models: &mut ModelNames,
     budget: &Budget,
-) -> Result<Vec<Found>, String> {
+) -> Result<Vec<FitResult>, InvalidValue> {
     let demands = demands(snapshot, wanted, role, models)?;
     let empty = Occupied::of(snapshot);
     let tenants: Vec<Tenant> = demands.iter().map(|demand| empty.tenant(demand)).collect();
     let open = (0..empty.free.len()).filter(|machine| !empty.rules.is_closed(*machine));
     let free = total(open.map(|machine| Amounts::of_free(&empty.free[machine])));
-    let (best, tried) = place_counted((&empty, &free), &tenants, wanted, budget);
+    let (best, tried) = place_counted(&empty, &free, &tenants, wanted, budget);
     let counts = best.counts;
     let full = best.full;
     let missing = best.missing;
-    let orders = (missing > 0 && !is_too_much((&empty, free), &tenants, wanted)).then_some(tried);
+    let orders = (missing > 0 && !is_too_much(&empty, free, &tenants, wanted)).then_some(tried);
     let found = wanted.iter().zip(&demands).zip(tenants).zip(counts).map(
         |(((wanted, demand), tenant), placed)| {
             let (start, fit, why) = match placed {
@@ -110,7 +109,7 @@ pub fn place_all(
                     (&full, fit, more.why_not(&tenant))
                 }
             };
-            Found {
+            FitResult {
                 wanted: wanted.clone(),
                 role: Arc::clone(&demand.role),
                 has_rules: !tenant.is_plain(),
@@ -131,7 +130,7 @@ struct Placed {
     counts: Vec<Option<i64>>,
     /// The cluster after these tasks were placed.
     full: Occupied,
-    /// How many wanted tasks found no place.
+    /// How many requested tasks could not be placed.
     missing: i64,
 }
 
@@ -139,7 +138,8 @@ struct Placed {
 /// for which there were too few places come first in the next order. Also returns how many orders
 /// were tried.
 fn place_counted(
-    (empty, free): (&Occupied, &Amounts),
+    empty: &Occupied,
+    free: &Amounts,
     tenants: &[Tenant],
     wanted: &[Wanted],
     budget: &Budget,
@@ -201,11 +201,7 @@ fn place_in(
 
 /// Whether it is certain that not all tasks fit, in any order: one entry does not fit even by
 /// itself, or all entries together request more of a resource than is free.
-fn is_too_much(
-    (empty, mut left): (&Occupied, Amounts),
-    tenants: &[Tenant],
-    wanted: &[Wanted],
-) -> bool {
+fn is_too_much(empty: &Occupied, mut left: Amounts, tenants: &[Tenant], wanted: &[Wanted]) -> bool {
     for (tenant, wanted) in tenants.iter().zip(wanted) {
         let Some(count) = wanted.count else { continue };
         if empty.fit_more(tenant) < count {

@@ -131,7 +131,7 @@ fn kinds(workload: &Workload) -> Vec<(&Demand, Kind)> {
 }
 
 impl<'a> Mixed<'a> {
-    /// Also counts the machines with room for each kind.
+    /// Prepares the mix, and counts the machines on which each kind fits.
     fn new(occupied: &'a Occupied, kinds: &mut [(&Demand, Kind)]) -> Mixed<'a> {
         let shapes = tally(kinds.iter().map(|one| &*one.0.application));
         let mut items = Vec::new();
@@ -209,7 +209,7 @@ impl<'a> Mixed<'a> {
                 .filter(|(item, _)| alone[*item] > 0)
                 .collect();
             let most = useful.iter().map(|one| alone[one.0] * one.1).max();
-            // With many kinds, one of them often uses it up alone.
+            // With many kinds, a single kind often uses up the resource.
             if most >= Some(idle[resource]) {
                 continue;
             }
@@ -223,7 +223,7 @@ impl<'a> Mixed<'a> {
                     stock: self.items[item].stock,
                 })
                 .collect();
-            let filled = fill(rules, (machine, free), &items, &stocks, steps);
+            let filled = fill(rules, machine, free, &items, &stocks, steps);
             let left = idle[resource] - filled.worth.max(most.unwrap_or(0)).min(idle[resource]);
             stranded.amounts[resource] = left;
             if left > 0 {
@@ -233,9 +233,9 @@ impl<'a> Mixed<'a> {
         stranded
     }
 
-    /// Why a machine with only `left` free has no room for one more task that requests a resource.
-    /// Kinds can have different reasons: the one that applies to the most tasks counts. Kinds that
-    /// do not fit on this machine at all count only if no kind does.
+    /// Why a machine with only `left` free cannot take one more task that requests a resource.
+    /// Kinds can have different reasons: the one that applies to the most tasks wins. Kinds that do
+    /// not fit on this machine at all are considered only if no kind fits.
     fn because(&self, resource: usize, on: (usize, &[Fits]), left: &Free) -> Option<Cause> {
         let mut causes: Vec<((bool, Cause), usize)> = Vec::new();
         for (number, _) in &self.useful[resource] {
@@ -263,8 +263,8 @@ impl<'a> Mixed<'a> {
 }
 
 impl Alike {
-    /// For each kind: the number of its tasks, and how many may start on a machine that has room
-    /// for `fit`.
+    /// For each kind: the number of its tasks, and how many may start on a machine whose resources
+    /// fit `fit` tasks.
     fn each(&self, machine: usize, fit: i64) -> impl Iterator<Item = (usize, i64)> {
         let allowed = move |each: &[u32]| each.get(machine).map_or(fit, |one| i64::from(*one));
         (self.kinds.iter()).map(move |(tasks, each)| (*tasks, allowed(each)))

@@ -38,7 +38,8 @@ impl Condition {
     pub(super) fn of_scale(
         scale: Scale,
         tasks: &BTreeMap<Shape, usize>,
-        (types, there): (&[Free], &[Free]),
+        types: &[Free],
+        there: &[Free],
     ) -> Condition {
         let weight = |(shape, count): (&Shape, &usize)| scale.of_task(shape) * *count as i64;
         let room = |free: &Free| scale.of_room(free);
@@ -68,7 +69,7 @@ impl Condition {
 /// Why a mix must meet a condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Because {
-    /// All tasks must find a place.
+    /// All tasks must fit.
     Tasks(Scale),
     /// This part of the resource must remain free after all tasks were placed.
     Headroom(Dimension),
@@ -200,9 +201,12 @@ fn least_price(conditions: &[Condition], offers: &[Offer], budget: &Budget) -> O
             .min_by_key(|(_, leaf)| leaf.least)?;
         // The bound is valid after every split, so the budget may end the search here.
         let steps = (6 * offers.len() * (conditions.len() + 8)) as u64;
-        let Some(split) = fraction_of(&leaves[index]).filter(|_| budget.spend(steps)) else {
+        let Some(split) = fraction_of(&leaves[index]) else {
             break;
         };
+        if !budget.spend(steps) {
+            break;
+        }
         let leaf = leaves.swap_remove(index);
         let floor = leaf.fractions[split].floor() as i64;
         let mut fewer = leaf.branch.clone();

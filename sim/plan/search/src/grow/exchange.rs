@@ -1,7 +1,8 @@
-//! Finds the cheapest fleet if existing machines may be given back.
+//! Finds the cheapest fleet if existing machines may be returned.
 //!
-//! For the lower bound, these machines are offered for their prices like any type. Its mix says how
-//! many of each kind to keep. The tasks of the others then need a place like waiting ones.
+//! For the lower bound, these machines are offered at their prices like any type. The resulting mix
+//! determines how many of each kind to keep. The tasks of the other machines are then placed like
+//! waiting tasks.
 
 use super::kept::groups;
 use super::moving::{AfterMoves, described, least_with_moves, resettled};
@@ -51,8 +52,8 @@ pub fn price_of(machine: &Machine, types: &[MachineType]) -> Option<i64> {
     machine.price_milli.or(named).or_else(lowest)
 }
 
-/// A fleet for the largest of these moments that costs less than the existing machines and a
-/// purchase for `price_milli`, which must have room for all tasks. `None` if none was found.
+/// A fleet for the largest of these moments that costs less than the existing machines plus a
+/// purchase for `price_milli`, which must fit all tasks. `None` if none was found.
 #[must_use]
 pub fn exchange(
     question: &Question<'_>,
@@ -95,10 +96,11 @@ pub fn exchange(
         (gone.iter()).for_each(|one| cluster.machines[*one].closed = true);
         let mut leave: Vec<usize> = gone.iter().flat_map(|one| on[*one].clone()).collect();
         leave.sort_unstable();
-        let site = match resettled(&planner, (cluster, &leave), policies, moments) {
+        let site = match resettled(&planner, cluster, &leave, policies, moments) {
             Ok(site) => site,
             Err(lost) => {
-                // The machines of tasks without a place stay. If that names none, half of all do.
+                // Keep the machines whose tasks could not be placed. If there are none, keep half
+                // of all machines.
                 gone.retain(|one| !on[*one].iter().any(|task| lost.binary_search(task).is_ok()));
                 gone.truncate(gone.len() >> usize::from(lost.is_empty()));
                 continue;
@@ -117,7 +119,8 @@ pub fn exchange(
                 before_milli,
             });
         }
-        // Next, the machines with the most tasks stay, for as much as was paid above the bound.
+        // For the next try, keep the machines with the most tasks, up to the amount paid above the
+        // bound.
         let mut above = fleet_milli - bound_milli;
         while above > 0
             && let Some(machine) = gone.pop()

@@ -19,7 +19,8 @@ impl Trial<'_> {
     /// The tasks that have no place even then, in the order that leaves out the fewest.
     pub(super) fn complete(
         &self,
-        (bought, most): (&[usize], &[usize]),
+        bought: &[usize],
+        most: &[usize],
         first: &[usize],
     ) -> Result<Fitting, Hopeless> {
         let mut best: Option<Result<Fitting, Hopeless>> = None;
@@ -45,7 +46,7 @@ impl Trial<'_> {
         let nothing = vec![0; most.len()];
         let mut fewest = None::<Hopeless>;
         for order in &self.orders {
-            let found = self.complete((&nothing, most), order).err();
+            let found = self.complete(&nothing, most, order).err();
             let all = fewest.into_iter().chain([found.unwrap_or_default()]);
             fewest = all.min_by_key(Hopeless::len);
             if fewest.as_ref().is_some_and(Hopeless::is_empty) || self.question.budget.has_ended() {
@@ -62,8 +63,9 @@ impl Trial<'_> {
         let there = self.question.snapshot.machines.len();
         let mut by_price: Vec<usize> = (0..types.len()).collect();
         by_price.sort_by_key(|kind| types[*kind].price_milli);
-        // A placer cannot get more machines. So the pool has closed ones, which are opened when
-        // they are bought, and the placer is built anew when all of a type are open.
+        // Machines cannot be added to a placer. So the pool contains closed machines, which are
+        // opened when they are bought, and the placer is rebuilt when all machines of a type are
+        // open.
         let mut pool = self.buy(start);
         let mut bought = start.to_vec();
         let mut spare: Vec<Vec<usize>> = vec![Vec::new(); types.len()];

@@ -48,7 +48,7 @@ pub(crate) fn kept(
         .map(|(free, _)| *free)
         .collect();
     let weighed: Vec<Free> = rooms.iter().chain(&types).copied().collect();
-    let condition = |scale| Condition::of_scale(scale, tasks, (&types, &all_held));
+    let condition = |scale| Condition::of_scale(scale, tasks, &types, &all_held);
     let mut conditions = Vec::from_iter(scales(tasks, &weighed).into_iter().map(condition));
     let part = |one: &Condition| {
         let each = one.each.iter().zip(&alike);

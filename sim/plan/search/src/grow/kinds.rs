@@ -1,10 +1,10 @@
 //! How many tasks of each kind there are as a workload grows.
 //!
-//! Every kind grows by the same factor. Where that is no whole number of tasks, it is rounded to
-//! the nearest. Many small kinds would not grow at all then, or all by one task. So if there are
-//! many kinds with fewer than [`SMALL`] tasks, some of them are rounded up and others down, evenly
-//! spread (van der Corput's sequence), so that their sum is right. The numbers depend only on the
-//! factor, not on the order of tasks or on earlier growth.
+//! Every kind grows by the same factor, rounded to the nearest whole number of tasks. Many small
+//! kinds would then not grow at all, or all grow by one task. So if many kinds have fewer than
+//! [`SMALL`] tasks, some are rounded up and others down, evenly spread (van der Corput's sequence),
+//! so that their sum is correct. The numbers depend only on the factor, not on the order of tasks
+//! or on earlier growth.
 
 use super::tries::Arrange;
 use crate::cluster::{Demand, Task};

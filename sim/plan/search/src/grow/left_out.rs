@@ -8,7 +8,7 @@ use std::sync::Arc;
 use tepui_core::placement::{Amounts, Dimension, Free, Models, Shape};
 
 /// Why an instance of a per-host daemon is left out.
-pub const NO_HOST: &str = "it is a per-host daemon, and the hosts that lack it have no room";
+pub const NO_HOST: &str = "it is a per-host daemon, and the hosts that lack it are full";
 
 /// Tasks of one shape without a place.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,8 +52,8 @@ pub(super) fn add_because(all: &mut Vec<LeftOut>, task: &Task, why: String) {
     }
 }
 
-/// Explains why one more task has no place: which rules forbid the machines with enough room, or
-/// what is too little on all machines.
+/// Explains why one more task cannot be placed: which rules exclude the machines with enough
+/// capacity, or which resource is short on all machines.
 pub(super) fn why_not(placer: &Placer<'_>, number: usize, models: &[String]) -> String {
     let free = placer.free();
     let shape = placer.shape(number);
@@ -65,7 +65,7 @@ pub(super) fn why_not(placer: &Placer<'_>, number: usize, models: &[String]) -> 
     }
     let reasons: Vec<String> = reasons.into_iter().collect();
     format!(
-        "there are machines with room, but {}",
+        "there are machines with capacity, but {}",
         reasons.join(", and ")
     )
 }
@@ -96,7 +96,7 @@ pub fn why(shape: &Shape, rooms: &[Free], models: &[String]) -> String {
             .filter(|(place, _)| shape.models.0 >> place & 1 == 1);
         let names: Vec<&str> = wanted.map(|(_, name)| name.as_str()).collect();
         return format!(
-            "no machine with room has a GPU of model {}",
+            "no machine with capacity has a GPU of model {}",
             names.join(" or ")
         );
     }
@@ -139,6 +139,9 @@ mod tests {
         };
         let models = ["T4", "A100", "H100"].map(String::from);
         let said = why(&shape, &[room], &models);
-        assert_eq!(said, "no machine with room has a GPU of model A100 or H100");
+        assert_eq!(
+            said,
+            "no machine with capacity has a GPU of model A100 or H100"
+        );
     }
 }

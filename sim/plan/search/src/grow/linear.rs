@@ -47,7 +47,7 @@ pub(super) fn maximise(gain: &[f64], constraints: &[(Vec<f64>, f64)]) -> Option<
             break;
         };
         let leaving = leaving(&table[..rows], &basis, entering)?;
-        pivot(&mut table, (leaving, entering));
+        pivot(&mut table, leaving, entering);
         std::mem::swap(&mut basis[leaving], &mut others[entering]);
     }
     let mut variables = vec![0.0; columns + rows];
@@ -76,7 +76,7 @@ fn leaving(table: &[Vec<f64>], basis: &[usize], entering: usize) -> Option<usize
     best.map(|(_, row)| row)
 }
 
-fn pivot(table: &mut [Vec<f64>], (row, column): (usize, usize)) {
+fn pivot(table: &mut [Vec<f64>], row: usize, column: usize) {
     let mut line = std::mem::take(&mut table[row]);
     let by = std::mem::replace(&mut line[column], 1.0);
     line.iter_mut().for_each(|value| *value /= by);

@@ -15,7 +15,7 @@ use tepui_core::placement::Amounts;
 /// The most variants of each type, because the search takes much longer with more types.
 const PLACES_MAX: usize = 12;
 
-/// Of more types than this, those that another one beats are not tried.
+/// With more types than this, types that another type dominates are skipped.
 const TYPES_MAX: usize = 16;
 
 /// The attributes that every machine has a value of, even if the input lacks it.
@@ -74,19 +74,14 @@ impl Located {
             }
             let count = places.len();
             for (index, place) in places.into_iter().enumerate() {
-                located.add((number, kind), place, (index, count));
+                located.add(number, kind, place, index, count);
             }
         }
         located
     }
 
     /// Adds a variant of a type, the `index`th of `count`.
-    fn add(
-        &mut self,
-        (number, kind): (usize, &MachineType),
-        place: Place,
-        (index, count): (usize, usize),
-    ) {
+    fn add(&mut self, number: usize, kind: &MachineType, place: Place, index: usize, count: usize) {
         let is_plain = place.is_empty();
         let words = place
             .iter()
@@ -94,8 +89,8 @@ impl Located {
             .collect::<Vec<String>>()
             .join(", ");
         let mut kind = kind.clone();
-        // Each variant needs a name of its own: it becomes the host name of its machines, and for
-        // constraints, machines with the same name are one host.
+        // Variant names must be unique: they become the host names of the machines, and constraints
+        // treat machines with the same name as one host.
         if !is_plain {
             kind.name = format!("{} ({words})", kind.name);
         }
@@ -123,7 +118,7 @@ impl Located {
         places
     }
 
-    /// The same for a purchase that needs moves.
+    /// Like [`Located::add_up`], for a purchase that needs moves.
     pub fn add_up_moved(&self, types: &[MachineType], after: &mut AfterMoves) {
         after.places = self.places(types, &after.mix);
         after.mix = self.sums(types, &after.mix);

@@ -87,9 +87,9 @@ impl Point {
 /// Why no mix is enough.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum NotEnough {
-    /// There is no place for a shape of the headroom, whatever is bought.
+    /// A headroom shape does not fit, whatever is bought.
     #[error(
-        "there is no room for the headroom's shape ({}): {why}",
+        "there is no capacity for the headroom's shape ({}): {why}",
         shape_in_words(shape)
     )]
     TooLarge {

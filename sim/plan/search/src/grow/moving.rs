@@ -1,7 +1,7 @@
-//! What there is to buy if running tasks may be moved.
+//! Finds what to buy if running tasks may be moved.
 //!
-//! A few moves can make room on machines that exist already, where a large task fits on none of
-//! them though enough is free in total. And only moves make room for a per-host daemon.
+//! A few moves can help where a large task fits on no existing machine, although enough is free in
+//! total. And only moves can free capacity for a per-host daemon.
 
 use super::planner::{Least, Planner, Prepared, least};
 use super::question::{Moment, Question};
@@ -16,8 +16,8 @@ use crate::place::{Crowd, Placement};
 use std::collections::BTreeSet;
 use tepui_core::placement::{Devices, Policy};
 
-/// How many moves are allowed, one number after another. Few moves are worth more than the last
-/// saving.
+/// The limits on the number of moves, tried in order. Keeping moves few matters more than the last
+/// bit of savings.
 const MOVES: [usize; 3] = [1, 4, 16];
 
 /// A purchase that is enough after some moves.
@@ -86,8 +86,8 @@ pub fn after_moves(
     found
 }
 
-/// The moves that make room for per-host daemons on full hosts, and what must be bought then for
-/// the largest of these moments. Also returns how many instances still have no place. `None` if no
+/// The moves that free capacity for per-host daemons on full hosts, and what must then be bought
+/// for the largest of these moments. Also returns how many instances still do not fit. `None` if no
 /// moves are needed, or if none were found.
 #[must_use]
 pub fn room_for_daemons(
@@ -100,7 +100,9 @@ pub fn room_for_daemons(
     let homeless = &prepared.homeless;
     let snapshot = planner.question.snapshot;
     homeless.first()?;
-    question.budget.tell("making room for per-host daemons");
+    question
+        .budget
+        .tell("freeing capacity for per-host daemons");
     let mut crowd = Crowd::new(snapshot, homeless);
     let first = snapshot.running.len();
     let daemons = &prepared.daemons;
@@ -116,7 +118,7 @@ pub fn room_for_daemons(
         let mut hosts = (0..snapshot.machines.len())
             .filter(|machine| !rules.waits(*machine, &tenant))
             .filter(|machine| tried.insert((*machine, &task.application)));
-        let found = hosts.find(|machine| clear(&mut crowd, (first + number, *machine), may_leave));
+        let found = hosts.find(|machine| clear(&mut crowd, first + number, *machine, may_leave));
         let start = |machine| Running::new(task.clone(), machine, Devices::default());
         after.running.extend(found.map(start));
     }
@@ -125,7 +127,7 @@ pub fn room_for_daemons(
         .collect();
     leave.first()?;
     let started = after.running[first..].to_vec();
-    let site = resettled(&planner, (after, &leave), policies, moments).ok()?;
+    let site = resettled(&planner, after, &leave, policies, moments).ok()?;
     let mut tasks = planner.tasks_at(moments);
     tasks.extend(started.iter().map(|one| &one.task));
     let least = least_with_moves(&planner.question, &tasks, &[])?;
@@ -133,9 +135,9 @@ pub fn room_for_daemons(
     Some((after, homeless.len() - started.len()))
 }
 
-/// Starts a waiting task on a machine, from which the fewest tasks are taken that were found to be
-/// enough, and of these the smallest. Nothing changes if that fails.
-fn clear(crowd: &mut Crowd, (task, machine): (usize, usize), may: impl Fn(&usize) -> bool) -> bool {
+/// Starts a waiting task on a machine by evicting as few and as small tasks as possible. Nothing
+/// changes if that fails.
+fn clear(crowd: &mut Crowd, task: usize, machine: usize, may: impl Fn(&usize) -> bool) -> bool {
     let mut others: Vec<usize> = crowd
         .tasks_on(machine)
         .iter()
@@ -144,7 +146,7 @@ fn clear(crowd: &mut Crowd, (task, machine): (usize, usize), may: impl Fn(&usize
         .collect();
     crowd.largest_first(&mut others);
     let start = crowd.steps().len();
-    // Tasks that left for another daemon may have made enough room.
+    // Tasks that were evicted for another daemon may already have freed enough capacity.
     if crowd.try_go(task, machine) {
         return true;
     }
@@ -170,7 +172,8 @@ fn clear(crowd: &mut Crowd, (task, machine): (usize, usize), may: impl Fn(&usize
 /// Those of `leave` that have no place; none if no purchase is enough.
 pub(super) fn resettled(
     planner: &Planner<'_>,
-    (mut cluster, leave): (Snapshot, &[usize]),
+    mut cluster: Snapshot,
+    leave: &[usize],
     policies: &[Policy],
     moments: &[Moment],
 ) -> Result<Site, Vec<usize>> {
@@ -213,7 +216,7 @@ pub(super) fn resettled(
     Ok(site)
 }
 
-/// The lower bound if any task that can be moved is placed anew. The machines `gone` do not count.
+/// The lower bound if every movable task may be placed again. The machines in `gone` are excluded.
 pub(super) fn least_with_moves(
     question: &Question<'_>,
     tasks: &[&Task],
@@ -221,7 +224,7 @@ pub(super) fn least_with_moves(
 ) -> Option<Least> {
     let mut snapshot = question.snapshot.clone();
     let daemons = question.snapshot.daemons();
-    // Tasks on a closed machine need no other room as long as they stay.
+    // Tasks on a closed machine need no capacity elsewhere as long as they stay.
     let stays = |one: &Running| {
         let is_closed = question.snapshot.machines[one.machine].closed;
         one.pinned || is_closed || daemons.contains(&one.task.application)
@@ -257,8 +260,8 @@ pub(super) fn movable(snapshot: &Snapshot) -> Vec<usize> {
     movable.map(|(index, _)| index).collect()
 }
 
-/// Puts moves in an order in which each task has room where it goes while it still runs where it
-/// was. Returns these, and the moves for which no such order was found.
+/// Orders moves so that each task fits on its new machine while it still runs on its old one.
+/// Returns these moves, and the moves for which no such order was found.
 pub(super) fn in_order(
     snapshot: &Snapshot,
     moves: impl Iterator<Item = (usize, Placement)>,

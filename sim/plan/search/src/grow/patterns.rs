@@ -226,7 +226,7 @@ impl Patterns {
 
 /// The linear program for the best weights. Its variables are the weight of each kind, the weight
 /// that each group of existing machines holds, and the weight that a bought machine of each type
-/// holds. Solving it maximises the weight of the tasks for which the machines have no room.
+/// holds. Solving it maximises the weight of the tasks that do not fit on the machines.
 struct Program {
     kinds: usize,
     gain: Vec<f64>,

@@ -22,13 +22,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use tepui_core::placement::{Amounts, Dimension, Free, Shape};
 
-/// A question in which per-host daemons have what they need.
+/// A question in which the resources of per-host daemons are already accounted for.
 pub(super) struct Prepared<'a> {
     question: Question<'a>,
     pub(super) daemons: Daemons,
-    /// The cluster after waiting instances of daemons have started where there is room.
+    /// The cluster after waiting daemon instances have started wherever they fit.
     pub(super) snapshot: Cow<'a, Snapshot>,
-    /// The other instances. A bought machine is of no use to them: it runs its own.
+    /// The daemon instances that do not fit. A bought machine does not help them, because it runs
+    /// its own instance.
     pub(super) homeless: Vec<Task>,
     pending: Vec<Task>,
     /// The types, with only the resources that the daemons leave to other tasks.
@@ -87,7 +88,7 @@ impl<'a> Prepared<'a> {
         Planner::new(question, &self.growing)
     }
 
-    /// The plan, in which the instances of daemons without room are left out.
+    /// The plan, with the daemon instances that do not fit listed as left out.
     pub(super) fn finish(&self, planned: Planned<'_>) -> Best {
         let Planned { mut best, .. } = planned;
         let question = self.planner().question;
@@ -220,7 +221,7 @@ impl<'a> Planner<'a> {
             }
             self.leave_out_hopeless(how, &site, &mut tasks, &mut plan.left_out)?;
             let least;
-            (site, least) = self.buy((how, moment), &site, &tasks, within)?;
+            (site, least) = self.buy(how, moment, &site, &tasks, within)?;
             cluster = Cow::Owned(site.snapshot(question, &tasks));
             let (capacity, free) = sums(&cluster);
             plan.points.push(Point {
@@ -243,7 +244,8 @@ impl<'a> Planner<'a> {
     /// Buys the cheapest machines for one moment: only those of `within`, if these are enough.
     fn buy(
         &self,
-        (how, moment): (How<'_>, &Moment),
+        how: How<'_>,
+        moment: &Moment,
         site: &Site,
         tasks: &[&Task],
         within: Option<&[usize]>,
@@ -285,7 +287,7 @@ impl<'a> Planner<'a> {
         tasks: &mut Vec<&Task>,
         left_out: &mut Vec<LeftOut>,
     ) -> Result<(), NotEnough> {
-        // Another plan has found a place for each of these tasks.
+        // Another plan has already placed all of these tasks.
         if site.placed.is_empty() && self.complete.borrow().contains(&key(tasks)) {
             return Ok(());
         }
@@ -329,7 +331,7 @@ pub(super) fn least(question: &Question<'_>, tasks: &[&Task]) -> Option<Least> {
     let mut conditions = share_left(question, tasks);
     conditions.extend(apart::conditions(question, &wanted));
     for scale in scales(&counts, &[&types[..], &there].concat()) {
-        conditions.push(Condition::of_scale(scale, &counts, (&types, &there)));
+        conditions.push(Condition::of_scale(scale, &counts, &types, &there));
     }
     let mut conditions = strongest(&conditions);
     let bound = sharpened(question, &wanted, &mut conditions)?;

@@ -74,7 +74,7 @@ pub struct Question<'a> {
     pub seed: u64,
     /// The measure of fragmentation for the mix of tasks.
     pub measure: &'a Measure,
-    /// The steps that the search may take. A first plan is made also if they are used up.
+    /// The steps that the search may take. A first plan is computed even if they are used up.
     pub budget: &'a Budget,
 }
 

@@ -15,18 +15,18 @@ use tepui_core::placement::{Measure, Policy};
 /// The largest growth to try, in percent.
 const PERCENT_MAX: i64 = 10_000;
 
-/// How often a policy begins, each time with those kinds of tasks that had no place.
+/// How often a policy is restarted, each time with the previously unplaced kinds of tasks first.
 const ORDERS_MAX: usize = 5;
 
-/// How long tasks make room for each other; see [`place_all`].
-const PATIENCE: usize = 400;
+/// How many turns without progress are spent on rearranging tasks; see [`place_all`].
+const STALL_LIMIT: usize = 400;
 
 /// By how much the whole workload can grow on the existing machines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MixLeft {
     /// The growth of each kind of task, in percent.
     pub percent: i64,
-    /// How many more tasks that are.
+    /// The same growth as a number of additional tasks.
     pub tasks: usize,
     /// No placement allows a higher percentage. `None` if even the largest that is tried may fit.
     pub bound: Option<i64>,
@@ -38,7 +38,7 @@ pub fn usual_steps(snapshot: &Snapshot) -> u64 {
     120_000 * snapshot.machines.len().clamp(800, 5000) as u64
 }
 
-/// One way to place tasks, and whether they make room for each other afterwards.
+/// One way to place tasks, and whether they are rearranged afterwards.
 type Method = (Policy, Arrange, bool);
 
 /// Each order with each policy.
@@ -47,7 +47,7 @@ fn methods(policies: &[Policy], together: bool) -> impl Iterator<Item = Method> 
     Arrange::ALL.into_iter().flat_map(all)
 }
 
-/// If this is false, no placement has room for all of these tasks.
+/// Whether these tasks may fit. If false, no placement fits all of them.
 fn may_fit(snapshot: &Snapshot, tasks: &[&Task]) -> bool {
     let tasks = by_shape(tasks.iter().map(|task| &task.shape));
     least_machines(&tasks, &open(snapshot), 0).is_some()
@@ -55,7 +55,8 @@ fn may_fit(snapshot: &Snapshot, tasks: &[&Task]) -> bool {
 
 /// Places for all `tasks` on a snapshot with these rules.
 fn place(
-    (snapshot, rules): (&Snapshot, &Rules),
+    snapshot: &Snapshot,
+    rules: &Rules,
     tasks: &[&Task],
     ((policy, order, together), (measure, seed)): (Method, (&Measure, u64)),
     budget: &Budget,
@@ -88,7 +89,7 @@ fn place(
         let steps = placer.steps() + 40 * (tasks.len() + placer.free().len()) as u64;
         budget.spend(steps).then_some(())?;
         if together {
-            place_all(&mut placer, &mut pieces, (0, PATIENCE), budget);
+            place_all(&mut placer, &mut pieces, (0, STALL_LIMIT), budget);
         }
         found = pieces.iter().map(|piece| piece.at).collect();
         found.is_none().then_some(failed)
@@ -96,8 +97,8 @@ fn place(
     found
 }
 
-/// Places for all of these tasks beside those that run. If a policy alone finds none, tasks make
-/// room for each other. `None` if no placement was found within [`usual_steps`].
+/// Places all of these tasks beside the running ones. If a policy alone fails, tasks are
+/// rearranged. `None` if no placement was found within [`usual_steps`].
 #[must_use]
 pub fn places(
     snapshot: &Snapshot,
@@ -108,15 +109,15 @@ pub fn places(
     let (tasks, rules): (Vec<&Task>, _) = (pending.iter().collect(), snapshot.rules());
     may_fit(snapshot, &tasks).then_some(())?;
     [false, true].into_iter().find_map(|together| {
-        // Each half has its own budget, so that making room gets its turn on large clusters.
+        // Each half has its own budget, so that rearranging also gets a turn on large clusters.
         let budget = Budget::of(usual_steps(snapshot) / 2);
         let mut all = methods(policies, together).take_while(|_| !budget.has_ended());
-        all.find_map(|method| place((snapshot, &rules), &tasks, (method, seeded), &budget))
+        all.find_map(|method| place(snapshot, &rules, &tasks, (method, seeded), &budget))
     })
 }
 
 /// The last number of `from..=to` that passes, if `from` does. Numbers near `from` are tried first.
-fn last_passing((mut from, mut to): (i64, i64), mut passes: impl FnMut(i64) -> bool) -> i64 {
+fn last_passing(mut from: i64, mut to: i64, mut passes: impl FnMut(i64) -> bool) -> i64 {
     let mut stride = 1;
     while from < to {
         let next = from + stride.min((to - from + 1) / 2);
@@ -145,10 +146,10 @@ pub fn mix_left(
     let more = |percent: i64| Growth::new(usual.iter().copied()).up_to(1000 + 10 * percent);
     let may_fit = |percent| may_fit(snapshot, &more(percent));
     let mut percent = 0;
-    let bound = last_passing((0, PERCENT_MAX), may_fit);
+    let bound = last_passing(0, PERCENT_MAX, may_fit);
     for method in methods(policies, false).chain(methods(policies, true)) {
-        percent = last_passing((percent, bound), |percent| {
-            let place = || place((snapshot, &rules), &more(percent), (method, seeded), budget);
+        percent = last_passing(percent, bound, |percent| {
+            let place = || place(snapshot, &rules, &more(percent), (method, seeded), budget);
             let tell = |_: &_| budget.tell(format!("{percent} % more fit, at most {bound} %"));
             // The first steps are those of listing the tasks.
             budget.spend(40 * usual.len() as u64) && place().inspect(tell).is_some()

@@ -17,7 +17,7 @@ const PLACED_MAX: usize = 400_000;
 /// The fewest and the most mixes that are tested to improve one, whatever [`PLACED_MAX`] allows.
 const TRIES: (usize, usize) = (40, 300);
 
-/// If tasks make room for each other, testing a mix takes longer: how many orders are tried first,
+/// With rearranging, testing a mix takes longer. These limits say how many orders are tried first,
 /// how many machines are added to the mix of the lower bound, and how many other mixes are tested.
 const STARTS_TOGETHER: usize = 2;
 const ADDED_MAX: usize = 40;
@@ -42,7 +42,7 @@ pub(super) fn cheapest(trial: &Trial<'_>, fractions: &[f64]) -> Option<Fitting> 
     let mut starts = starts(trial, fractions);
     starts.sort_by_key(rank);
     starts.dedup_by(|left, right| left.bought == right.bought);
-    let (improved, tries) = match (how.improves, how.patience) {
+    let (improved, tries) = match (how.improves, how.stall_limit) {
         (false, _) => (1, 0),
         (true, 0) => {
             let tries = PLACED_MAX / trial.new.max(1);
@@ -69,7 +69,7 @@ fn starts(trial: &Trial<'_>, fractions: &[f64]) -> Vec<Fitting> {
                 all.saturating_sub(*before).min(*most)
             });
     let mut mixes: Vec<Vec<usize>> = vec![whole.collect()];
-    mixes.extend((how.improves && how.patience == 0).then(|| vec![0; fractions.len()]));
+    mixes.extend((how.improves && how.stall_limit == 0).then(|| vec![0; fractions.len()]));
     // Small tasks can use up the machines of a limited type that larger ones need. So the last
     // resort is to begin with all of these. One for each task is enough.
     let limited = trial.most.iter().map(|most| match *most {
@@ -78,7 +78,7 @@ fn starts(trial: &Trial<'_>, fractions: &[f64]) -> Vec<Fitting> {
     });
     let last = mixes.len();
     mixes.push(limited.collect());
-    let orders = (how.patience > 0).then_some(STARTS_TOGETHER);
+    let orders = (how.stall_limit > 0).then_some(STARTS_TOGETHER);
     let mut seen = BTreeSet::new();
     for (number, mix) in mixes.into_iter().enumerate() {
         let Some(start) = necessary(trial, mix).filter(|start| seen.insert(start.clone())) else {
@@ -98,12 +98,12 @@ fn completed(trial: &Trial<'_>, mut bought: Vec<usize>, order: &[usize]) -> Opti
     let how = trial.how;
     let question = &trial.question;
     loop {
-        let is_alone = how.improves && how.patience == 0;
+        let is_alone = how.improves && how.stall_limit == 0;
         if let Some(found) = is_alone.then(|| trial.fit(&bought, order)).flatten() {
             return Some(found);
         }
-        let filled = trial.complete((&bought, &trial.most), order).ok();
-        if how.patience > 0 {
+        let filled = trial.complete(&bought, &trial.most, order).ok();
+        if how.stall_limit > 0 {
             return together(trial, bought, order, filled.as_ref()).or(filled);
         }
         // With the user's order, the policy must choose among all machines from the beginning.
@@ -115,8 +115,8 @@ fn completed(trial: &Trial<'_>, mut bought: Vec<usize>, order: &[usize]) -> Opti
     }
 }
 
-/// A mix on which all tasks fit if they make room for each other, and that costs no more than
-/// `filled`. Adds what helps the first task without a place, one machine after another.
+/// A mix on which all tasks fit after rearranging, and that costs no more than `filled`. Adds one
+/// machine at a time, of a type that helps the first unplaced task.
 fn together(
     trial: &Trial<'_>,
     mut bought: Vec<usize>,
@@ -126,10 +126,10 @@ fn together(
     let question = &trial.question;
     let dearest = filled.map_or(i64::MAX, |filled| question.price(&filled.bought));
     for added in 0..ADDED_MAX {
-        // The first mix costs what the lower bound proves, so that none can be better.
-        let patience = [THOROUGH, trial.how.patience][added.min(1)];
+        // The first mix costs exactly the lower bound, so it is worth a thorough search.
+        let stall_limit = [THOROUGH, trial.how.stall_limit][added.min(1)];
         (question.price(&bought) <= dearest).then_some(())?;
-        let helps = match trial.fit_together(&bought, (order, patience)) {
+        let helps = match trial.fit_together(&bought, (order, stall_limit)) {
             Ok(found) => return Some(found),
             Err(too_few) => too_few.helps.into_iter(),
         };
@@ -184,8 +184,8 @@ fn improve(trial: &Trial<'_>, mut found: Fitting, mut tries: usize) -> Fitting {
     found
 }
 
-/// Changes that make a mix cheaper and keep all conditions: a type and how many of it to remove,
-/// and the same to add. Those that save the most come first, or last if tasks make room.
+/// Changes that make a mix cheaper and keep all conditions: a type and a count to remove, and a
+/// type and a count to add. The largest savings come first, or last if tasks are rearranged.
 fn changes(trial: &Trial<'_>, bought: &[usize]) -> Vec<[(usize, usize); 2]> {
     let types = trial.question.types;
     let mut found = Vec::new();
@@ -214,7 +214,7 @@ fn changes(trial: &Trial<'_>, bought: &[usize]) -> Vec<[(usize, usize); 2]> {
         found.retain(|change| saved(*change, &|kind| condition.each[kind]) <= spare);
     }
     found.sort_by_key(|change| Reverse(saved(*change, &price)));
-    if trial.how.patience > 0 {
+    if trial.how.stall_limit > 0 {
         // Machines are put into other racks where that helps, so one rack is enough here.
         let class = |kind: usize| types.iter().position(|other| other.is_like(&types[kind]));
         let mut seen = BTreeSet::new();

@@ -1,10 +1,9 @@
-//! Places the tasks of one moment on a mix of machines, in one order after another.
+//! Places the tasks of one moment on a mix of machines, trying several orders.
 //!
-//! Whether all tasks fit depends on the order in which they are placed. If some kinds of tasks find
-//! no place, they come first in the next try. The order of the last success is the first one to try
-//! on the next mix. If all of that fails, tasks make room for each other; see
-//! [`place_all`](crate::place::place_all). Then the places are a plan for all tasks together, which
-//! a policy alone would not find.
+//! Whether all tasks fit depends on the order in which they are placed. Kinds of tasks that do not
+//! fit come first in the next try. The last successful order is tried first on the next mix. If all
+//! of that fails, tasks are rearranged; see [`place_all`](crate::place::place_all). The result is
+//! then a joint placement that a policy alone would not find.
 
 use super::bound::Condition;
 use super::moving::{in_order, movable};
@@ -26,7 +25,7 @@ const RETRIES_MAX: usize = 4;
 /// How many other racks are tried for the machines of a mix.
 const ELSEWHERE_MAX: usize = 4;
 
-/// The patience for one of many mixes, and for the question whether anything has to be bought.
+/// The stall limit for one of many mixes, and for checking whether anything has to be bought.
 pub(super) const QUICK: usize = 60;
 pub(super) const THOROUGH: usize = 400;
 
@@ -61,21 +60,21 @@ pub(super) struct How<'a> {
     pub(super) orders: &'a [Arrange],
     /// Whether to look for cheaper mixes after the first one of each order.
     pub(super) improves: bool,
-    /// How long to search for a placement in which they make room for each other, where the policy
-    /// finds no place for all of them; 0 for not at all.
-    pub(super) patience: usize,
-    /// How many running tasks may be moved for that.
+    /// How many turns without progress to spend on rearranging tasks if the policy cannot place all
+    /// of them; 0 disables rearranging.
+    pub(super) stall_limit: usize,
+    /// How many running tasks may be moved while rearranging.
     pub(super) moves: usize,
 }
 
 impl<'a> How<'a> {
     /// A search for the cheapest mix without moves.
-    pub(super) fn new(policy: Policy, orders: &'a [Arrange], patience: usize) -> How<'a> {
+    pub(super) fn new(policy: Policy, orders: &'a [Arrange], stall_limit: usize) -> How<'a> {
         How {
             policy,
             orders,
             improves: true,
-            patience,
+            stall_limit,
             moves: 0,
         }
     }
@@ -84,7 +83,7 @@ impl<'a> How<'a> {
 /// Why a mix is not enough.
 #[derive(Default)]
 pub(super) struct TooFew {
-    /// The demands for which the policy found no place.
+    /// The demands that the policy could not place.
     without: BTreeSet<usize>,
     /// The types of which one more machine would have a place for the first task without one.
     pub(super) helps: Vec<usize>,
@@ -102,7 +101,7 @@ pub(super) struct Fitting {
 }
 
 impl<'a> Trial<'a> {
-    /// The first of `tasks` have a place in `site` already, from earlier moments.
+    /// Prepares a trial. The first of `tasks` are already placed in `site`, from earlier moments.
     pub(super) fn new(
         question: Question<'a>,
         site: &'a Site,
@@ -139,7 +138,7 @@ impl<'a> Trial<'a> {
             .iter()
             .zip(&site.mix)
             .map(|(kind, now)| kind.most.map_or(usize::MAX, |most| most - now));
-        // The first answer needs a trial also if the budget has ended.
+        // The first result requires a trial, even if the budget is exhausted.
         let _ = (question.budget).spend(80 * (cluster.running.len() + new.len()) as u64);
         Trial {
             movable: movable.into_iter().zip(running).collect(),
@@ -173,7 +172,7 @@ impl<'a> Trial<'a> {
         Placer::ruled((cluster.free(), cluster.rules()), &self.demands, by)
     }
 
-    /// Counts the work of a placer. Its result is used also if the budget ends with that.
+    /// Charges the work of a placer. Its result is used even if that exhausts the budget.
     pub(super) fn spend(&self, placer: &Placer<'_>) {
         let setup = 100 * placer.free().len() + 15 * self.cluster.borrow().running.len();
         let _ = self.question.budget.spend(setup as u64 + placer.steps());
@@ -184,12 +183,12 @@ impl<'a> Trial<'a> {
         order.iter().copied().chain(self.new..self.coming.len())
     }
 
-    /// Buys these machines and places all tasks in this order. With `patience`, they make room for
-    /// each other, also those of the headroom.
+    /// Buys these machines and places all tasks in this order. If `stall_limit` is not 0, tasks are
+    /// rearranged, including those of the headroom.
     fn carry_out(
         &self,
         bought: &[usize],
-        (order, patience): (&[usize], usize),
+        (order, stall_limit): (&[usize], usize),
     ) -> Result<Fitting, TooFew> {
         // The conditions include the headroom in percent, so that it needs no other check.
         if self.question.budget.has_ended() || !self.may_work(bought) {
@@ -197,7 +196,7 @@ impl<'a> Trial<'a> {
         }
         let mut site = self.buy(bought);
         let spare =
-            (0..bought.len()).filter(|kind| patience > 0 && bought[*kind] < self.most[*kind]);
+            (0..bought.len()).filter(|kind| stall_limit > 0 && bought[*kind] < self.most[*kind]);
         let (spare, mut with_spare): (Vec<usize>, _) = (spare.collect(), site.clone());
         spare.iter().for_each(|kind| with_spare.buy(*kind, 1));
         let mut placer = self.placer(&with_spare);
@@ -213,8 +212,8 @@ impl<'a> Trial<'a> {
             }
         }
         self.spend(&placer);
-        if patience > 0 {
-            let terms = (self.how.moves, patience);
+        if stall_limit > 0 {
+            let terms = (self.how.moves, stall_limit);
             place_all(&mut placer, &mut pieces, terms, self.question.budget);
         }
         if let Some(first) = pieces.iter().find(|piece| piece.at.is_none()) {
@@ -285,13 +284,13 @@ impl<'a> Trial<'a> {
             Ok(fitting) => found.replace(fitting).and(None),
             Err(too_few) => Some(too_few.without),
         });
-        match self.how.patience {
+        match self.how.stall_limit {
             0 => found,
-            patience => found.or_else(|| self.fit_together(bought, (first, patience)).ok()),
+            stall_limit => found.or_else(|| self.fit_together(bought, (first, stall_limit)).ok()),
         }
     }
 
-    /// Lets tasks make room for each other. If that fails, puts machines into other racks.
+    /// Rearranges tasks until they fit. If that fails, puts machines into other racks.
     ///
     /// # Errors
     /// What helps if the machines stay in their racks.

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tepui_core::placement::Policy;
 
-/// During so many steps, tasks make room for each other after each policy, not only the best one.
+/// For this many steps, tasks are rearranged after every policy, not only after the best one.
 const EVERY_POLICY_STEPS: u64 = 50_000_000;
 
 /// The order in which the tasks of one moment are placed.
@@ -156,7 +156,7 @@ impl Contest<'_, '_> {
 }
 
 impl<'a> Planner<'a> {
-    /// Makes the plans in the order of what they promise, because the budget may end after any.
+    /// Computes the most promising plans first, because the budget may run out after any of them.
     pub(super) fn best(
         &self,
         policies: &[Policy],
@@ -190,8 +190,8 @@ impl<'a> Planner<'a> {
             if !contest.is_over() && self.fits_now(thorough, moments) {
                 contest.enter(thorough);
             }
-            // Making room can turn a worse plan into the best one. But where it takes long, the
-            // budget is kept for other answers.
+            // Rearranging can turn a worse plan into the best one. But if it is slow, the budget is
+            // saved for other results.
             let is_early = self.question.budget.used() - start < EVERY_POLICY_STEPS;
             if is_early || contest.best().is_some_and(|best| best.policy == policy) {
                 contest.enter(How::new(policy, orders, QUICK));
@@ -200,9 +200,9 @@ impl<'a> Planner<'a> {
         contest.found.expect("there is a policy")
     }
 
-    /// Makes the plan for all moments. Until the last moment at which all tasks fit on the existing
-    /// machines, nothing is bought. Placing tasks in one moment after another might still run out
-    /// of room before, so all tasks are placed anew for each of these moments.
+    /// Computes the plan for all moments. Nothing is bought up to the last moment at which all
+    /// tasks fit on the existing machines. Placing tasks incrementally might still run out of
+    /// capacity earlier, so all tasks are placed from scratch for each of these moments.
     fn far_sighted(&self, how: How<'_>, moments: &[Moment]) -> Result<Planned<'a>, NotEnough> {
         let fits = |last: &usize| {
             let until = &moments[..=*last];

@@ -98,7 +98,7 @@ pub struct Given {
     /// Notes for the user on how the input was interpreted.
     pub notes: Vec<String>,
     /// Those notes that say why an answer may be wrong, such as columns that were not recognised.
-    pub doubts: Vec<String>,
+    pub warnings: Vec<String>,
     /// Resources are in use, but the input does not list tasks. Only what is free is known.
     pub lacks_tasks: bool,
     /// Rules that no answer obeys.

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use tepui_core::placement::{Amounts, Dimension};
 
-/// A text that borrows from the page, unless it has escapes.
+/// A string that borrows from the page, unless it has escapes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 pub(super) struct Text<'a>(#[serde(borrow)] pub(super) Cow<'a, str>);
 
@@ -124,7 +124,7 @@ pub(super) struct Agent<'a> {
 }
 
 impl Agent<'_> {
-    /// The attributes of the agent as texts, with the region and zone of its fault domain.
+    /// The attributes of the agent as strings, with the region and zone of its fault domain.
     pub(super) fn attributes(&self) -> BTreeMap<String, String> {
         let text = |value: &serde_json::Value| match value {
             serde_json::Value::String(text) => text.clone(),

@@ -57,7 +57,7 @@ impl<'a> Pages<'a> {
         let wrong = |error: serde_json::Error| PlanError::Line {
             path: name.to_owned(),
             line: error.line(),
-            problem: format!("this is not what a master answers: {error}"),
+            problem: format!("this is not a response of a master: {error}"),
         };
         let page: Page<'a> = serde_json::from_slice(body).map_err(wrong)?;
         let place = match (&page.frameworks, &page.slaves, &page.roles) {
@@ -90,7 +90,7 @@ impl<'a> Pages<'a> {
         let mut roles = self.roles.and_then(|page| page.roles);
         let called = self.calls.agents();
         if let Some(state) = self.state {
-            // A copy from `tepui rehearse --save` has all three pages in one.
+            // A snapshot from `tepui rehearse --save` contains all three pages.
             roles = roles.or(state.roles);
             frameworks = state.frameworks.unwrap_or_default();
             has_tasks = frameworks.iter().all(|framework| framework.tasks.is_some());
@@ -122,7 +122,7 @@ impl<'a> Pages<'a> {
         });
         snapshot.models = models.0;
         snapshot.roles = Roles(roles.iter().flatten().filter_map(settings).collect());
-        let doubt = with_unnamed.first().filter(|_| has_tasks).map(|first| {
+        let warning = with_unnamed.first().filter(|_| has_tasks).map(|first| {
             let count = with_unnamed.len();
             format!(
                 "resources are in use without a task's name on {count} of the machines, such as \
@@ -131,7 +131,7 @@ impl<'a> Pages<'a> {
         });
         Ok(Given {
             snapshot,
-            doubts: doubt.into_iter().collect(),
+            warnings: warning.into_iter().collect(),
             lacks_tasks: !has_tasks && !with_unnamed.is_empty(),
             unmodelled,
             ..Given::default()
@@ -199,7 +199,7 @@ fn unnamed(agent: &Agent<'_>, tasks: &[Task]) -> Option<Task> {
     })
 }
 
-/// Interned texts: equal texts share one allocation.
+/// Interned strings: equal strings share one allocation.
 #[derive(Default)]
 struct Texts(std::collections::BTreeSet<Arc<str>>);
 
@@ -364,9 +364,12 @@ impl Left {
         let whole = i64::from(WHOLE_GPU_MILLI);
         // Tasks that use parts of GPUs may need more GPUs than the sum of these parts.
         all[Dimension::Gpu] = (all[Dimension::Gpu] / whole).max(gpus as i64) * whole;
-        let mut capacity: Capacity = texts::capacity(&all).map_err(wrong)?;
+        let mut capacity: Capacity =
+            texts::capacity(&all).map_err(|error| wrong(error.to_string()))?;
         if let Some(model) = machine.attributes.get(MODEL_ATTRIBUTE) {
-            capacity.model = models.bit(model).map_err(wrong)?;
+            capacity.model = models
+                .bit(model)
+                .map_err(|error| wrong(error.to_string()))?;
         }
         machine.capacity = capacity;
         machine.reserved = self.reserved;

@@ -1,5 +1,6 @@
 //! Parses resources and attributes in the text forms that operators use.
 
+use crate::InvalidValue;
 use crate::cluster::roles::ANY;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,18 +16,16 @@ pub const AMOUNT_MAX: i64 = 1 << 40;
 ///
 /// # Errors
 /// If the text is invalid, or has an unknown resource.
-pub fn parse_resources(text: &str) -> Result<BTreeMap<Arc<str>, Amounts>, String> {
-    let resources = Resources::parse(text, &Role::any()).map_err(|error| error.to_string())?;
+pub fn parse_resources(text: &str) -> Result<BTreeMap<Arc<str>, Amounts>, InvalidValue> {
+    let resources =
+        Resources::parse(text, &Role::any()).map_err(|error| InvalidValue::Syntax(error.into()))?;
     let mut by_role: BTreeMap<Arc<str>, Amounts> = BTreeMap::new();
     for item in resources.iter() {
         let resource = Dimension::ALL
             .into_iter()
             .find(|one| one.name() == item.name());
         let Some(resource) = resource else {
-            let name = item.name();
-            return Err(format!(
-                "'{name}' is not planned with: cpus, mem, disk, ports, gpus are"
-            ));
+            return Err(InvalidValue::UnknownResource(item.name().to_owned()));
         };
         let amount = match &item.value {
             Value::Scalar(scalar) => scalar.milli() * resource.units() / 1000,
@@ -34,10 +33,10 @@ pub fn parse_resources(text: &str) -> Result<BTreeMap<Arc<str>, Amounts>, String
             Value::Set(set) => set.as_slice().len() as i64,
         };
         if amount > AMOUNT_MAX {
-            return Err(format!(
-                "{resource} must be at most {}",
-                resource.shown(AMOUNT_MAX)
-            ));
+            return Err(InvalidValue::TooLarge {
+                resource,
+                max: AMOUNT_MAX,
+            });
         }
         let role = item.kind.reserved_role().map_or(ANY, Role::as_str);
         by_role.entry(Arc::from(role)).or_default()[resource] += amount;
@@ -49,14 +48,14 @@ pub fn parse_resources(text: &str) -> Result<BTreeMap<Arc<str>, Amounts>, String
 ///
 /// # Errors
 /// If there are too many GPUs, or not a whole number of them.
-pub fn capacity(amounts: &Amounts) -> Result<Capacity, String> {
+pub fn capacity(amounts: &Amounts) -> Result<Capacity, InvalidValue> {
     let gpus = amounts[Dimension::Gpu];
     let whole = i64::from(WHOLE_GPU_MILLI);
     if gpus % whole != 0 || gpus / whole > GPUS_MAX as i64 {
-        return Err(format!(
-            "a machine has up to {GPUS_MAX} whole GPUs, not {}",
-            Dimension::Gpu.shown(gpus)
-        ));
+        return Err(InvalidValue::Gpus {
+            milli: gpus,
+            max: GPUS_MAX,
+        });
     }
     Ok(Capacity {
         cpu_milli: amounts[Dimension::Cpu],
@@ -72,7 +71,7 @@ pub fn capacity(amounts: &Amounts) -> Result<Capacity, String> {
 ///
 /// # Errors
 /// If the text is invalid.
-pub fn role(text: &str) -> Result<Arc<str>, String> {
-    let role = Role::new(text).map_err(|error| error.to_string())?;
+pub fn role(text: &str) -> Result<Arc<str>, InvalidValue> {
+    let role = Role::new(text).map_err(|error| InvalidValue::Syntax(error.into()))?;
     Ok(Arc::from(role.as_str()))
 }

@@ -2,6 +2,7 @@
 
 use super::size::{is_doubtful, parse_cpus, parse_mib};
 use super::texts;
+use crate::InvalidValue;
 use crate::cluster::roles::ANY;
 use crate::cluster::{Constraint, Demand, ModelNames};
 use std::str::FromStr;
@@ -58,14 +59,13 @@ impl Wanted {
     ///
     /// # Errors
     /// If the user gave any of these, or if there are too many GPU models.
-    pub fn only_shape(&self, models: &mut ModelNames) -> Result<Shape, String> {
+    pub fn only_shape(&self, models: &mut ModelNames) -> Result<Shape, InvalidValue> {
         let plain = self.without_rules();
         if *self != plain {
-            return Err(format!(
-                "'{}': only amounts and GPU models count here: write {}",
-                self.flag(),
-                plain.flag()
-            ));
+            return Err(InvalidValue::UnsupportedRules {
+                given: self.flag(),
+                plain: plain.flag(),
+            });
         }
         Ok(self.demand(models, "")?.shape)
     }
@@ -113,7 +113,7 @@ impl Wanted {
     ///
     /// # Errors
     /// If there are too many GPU models.
-    pub fn demand(&self, models: &mut ModelNames, role: &str) -> Result<Demand, String> {
+    pub fn demand(&self, models: &mut ModelNames, role: &str) -> Result<Demand, InvalidValue> {
         let role = match &*self.role {
             "" => Arc::from(role),
             _ => Arc::clone(&self.role),
@@ -131,7 +131,7 @@ impl Wanted {
     fn read_part(&mut self, name: &str, text: &str) -> Result<(), String> {
         match name {
             "model" => self.models = text.to_owned(),
-            "role" => self.role = texts::role(text)?,
+            "role" => self.role = texts::role(text).map_err(|error| error.to_string())?,
             "app" => self.application = Arc::from(text),
             "constraint" => {
                 let constraint = text.parse::<Constraint>();
@@ -195,7 +195,7 @@ fn usual(name: &str) -> &str {
 }
 
 fn no_part(part: &str) -> String {
-    format!("'{part}' is no part of a shape: write cpus=1.5,mem=2GB,count=10")
+    format!("'{part}' is not a part of a shape: write cpus=1.5,mem=2GB,count=10")
 }
 
 impl FromStr for Wanted {
@@ -221,7 +221,8 @@ impl FromStr for Wanted {
             ));
         }
         if wanted.shape == Shape::default() {
-            let text = "a shape that asks for nothing fits without end: name cpus, mem or gpus";
+            let text = "a shape that requests nothing fits any number of times: specify cpus, mem \
+                     or gpus";
             return Err(text.to_owned());
         }
         Ok(wanted)

@@ -2,12 +2,12 @@
 //!
 //! A [`Scale`] gives weights to tasks and to the free resources of machines, so that tasks which
 //! fit on a machine together never weigh more than the machine. Then all tasks together cannot
-//! weigh more than all machines. Plain sums are such scales. Scales with rounded sizes are too: a
-//! task larger than half of the largest machine leaves no room for another such task, so it may
-//! weigh as much as the whole machine (Martello and Toth, "Lower bounds and reduction procedures
-//! for the bin packing problem", 1990, L2; Fekete and Schepers, "New classes of fast lower bounds
-//! for bin packing problems", 2001, for the general form). And a machine holds only a whole number
-//! of tasks above a given size.
+//! weigh more than all machines. Plain sums are such scales. Scales with rounded sizes are too: two
+//! tasks larger than half of the largest machine cannot share a machine, so each may weigh as much
+//! as the whole machine (Martello and Toth, "Lower bounds and reduction procedures for the bin
+//! packing problem", 1990, L2; Fekete and Schepers, "New classes of fast lower bounds for bin
+//! packing problems", 2001, for the general form). And a machine holds only a whole number of tasks
+//! above a given size.
 
 use crate::lists::{evenly, tally};
 use std::collections::{BTreeMap, BTreeSet};

@@ -64,7 +64,7 @@ pub struct Crowd {
     on: Vec<Vec<usize>>,
     /// The size of what is free on each machine. Most machines are ruled out by this alone.
     room: Vec<i64>,
-    /// Where a task runs in fact, if only so many `moves` of such tasks are left.
+    /// The actual placement of each running task, if the number of `moves` is limited.
     home: Vec<Option<Place>>,
     moves: usize,
     /// How often [`place_all`] pushed tasks off each machine. Among equal costs, the least
@@ -154,7 +154,7 @@ impl Crowd {
         &self.on[machine]
     }
 
-    /// Takes back all steps after the first `kept`.
+    /// Undoes all steps after the first `kept`.
     pub fn undo(&mut self, kept: usize) {
         while self.steps.len() > kept {
             let step = self.steps.pop().expect("there are more");
@@ -333,8 +333,9 @@ impl Crowd {
         self.fit_from(tasks, &mut BTreeMap::new(), steps)
     }
 
-    /// `first` has, for each kind without constraints, the first machine that its next task may
-    /// use: equal tasks are placed in the order of machines.
+    /// The recursive step of [`Crowd::fit`]. For each kind without constraints, `first` is the
+    /// first machine that its next task may use, because identical tasks are placed in machine
+    /// order.
     fn fit_from(
         &mut self,
         tasks: &[usize],

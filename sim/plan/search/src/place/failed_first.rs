@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-/// Calls `place` with one order after another, at most `most` times. `place` returns the kinds of
-/// tasks that found no place, and these come first in the next order (Joslin and Clements, "Squeaky
-/// wheel optimization", 1999). Ends early when `place` returns `None`, which means that no other
-/// order is needed, or when the next order would be the same.
+/// Calls `place` with one order at a time, at most `most` times. `place` returns the kinds of tasks
+/// that did not fit, and these come first in the next order (Joslin and Clements, "Squeaky wheel
+/// optimization", 1999). Stops early when `place` returns `None`, which means that no other order
+/// is needed, or when the next order would be the same.
 pub fn failed_first<K: Ord>(
     first: &[usize],
     most: usize,

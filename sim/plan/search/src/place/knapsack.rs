@@ -75,7 +75,8 @@ struct Search<'a> {
 #[must_use]
 pub fn fill(
     rules: &mut Rules,
-    (machine, free): (usize, &Free),
+    machine: usize,
+    free: &Free,
     items: &[Item<'_>],
     stocks: &[i64],
     steps: usize,

@@ -67,7 +67,7 @@ impl<'a> Placer<'a> {
         Placer::ruled((free, rules), &demands, (measure, policy, seed))
     }
 
-    /// The same with rules that count the tasks that run already, and the demand of each shape.
+    /// Like [`Placer::new`], with rules that count the running tasks, and the demand of each shape.
     pub(crate) fn ruled(
         (free, rules): (Vec<Free>, Rules),
         demands: &[Demand],
@@ -248,7 +248,7 @@ impl<'a> Placer<'a> {
             let tree = tree.or_insert_with(|| Tournament::new(machines));
             self.mark += 1;
             let mut marks = std::mem::take(&mut self.marks);
-            tree.update(&self.changes, (&mut marks, self.mark), |place| {
+            tree.update(&self.changes, &mut marks, self.mark, |place| {
                 scored += 1;
                 match self.rules.has_free(place, &self.free[place], tenant) && !self.closed[place] {
                     true => self.score(place, shape).0,

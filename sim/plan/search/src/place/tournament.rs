@@ -37,7 +37,8 @@ impl Tournament {
     pub fn update(
         &mut self,
         changes: &[u32],
-        (marks, mark): (&mut [u64], u64),
+        marks: &mut [u64],
+        mark: u64,
         mut score: impl FnMut(usize) -> i64,
     ) {
         // After many changes, it is faster to score all machines than to read the list.
@@ -122,19 +123,17 @@ mod tests {
         let mut scores = [1, 5, 5, NOWHERE, 2];
         let mut marks = [0; 5];
         let mut tree = Tournament::new(5);
-        tree.update(&[], (&mut marks, 1), |place| scores[place]);
+        tree.update(&[], &mut marks, 1, |place| scores[place]);
         assert_eq!(tree.winner(), Some(1));
         assert_eq!(tree.winner_among(|place| place != 1), Some(2));
         assert_eq!(tree.winner_among(|place| place % 4 == 0), Some(4));
         assert_eq!(tree.winner_among(|place| place == 3), None);
         scores[1] = NOWHERE;
         scores[3] = 5;
-        tree.update(&[1, 3, 1], (&mut marks, 2), |place| scores[place]);
+        tree.update(&[1, 3, 1], &mut marks, 2, |place| scores[place]);
         assert_eq!(tree.winner(), Some(2));
         scores.fill(NOWHERE);
-        tree.update(&[1, 3, 1, 0, 2, 3, 4], (&mut marks, 3), |place| {
-            scores[place]
-        });
+        tree.update(&[1, 3, 1, 0, 2, 3, 4], &mut marks, 3, |place| scores[place]);
         assert_eq!(tree.winner(), None);
     }
 }

@@ -6,7 +6,7 @@ pub mod offers;
 use crate::PlanError;
 use crate::cluster::{Order, Task, Workload, offered};
 use crate::place::Placer;
-use offers::{Appetite, Offers};
+use offers::{LaunchMode, Offers};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::num::NonZeroUsize;
@@ -205,13 +205,13 @@ pub fn replay_offers(
     let mut fragments: Vec<i64> = free.iter().map(|free| measure.of(free)).collect();
     let mut fragment: i64 = fragments.iter().sum();
     let (roles, framework_of) = frameworks(workload)?;
-    let appetite = Appetite::AllThatFits;
+    let launch_mode = LaunchMode::AllThatFits;
     let reserved = order
         .machines
         .iter()
         .map(|place| &workload.machines[*place].reserved);
     let machines = free.into_iter().zip(reserved).collect();
-    let mut offers = Offers::new(machines, &roles, &workload.shapes, appetite, seed)?;
+    let mut offers = Offers::new(machines, &roles, &workload.shapes, launch_mode, seed)?;
     let mut tally = Tally::new(workload, measure);
     for burst in order.arrivals.chunks(burst.get()) {
         for task in burst {

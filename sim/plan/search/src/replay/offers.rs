@@ -29,7 +29,7 @@ const FOR_GOOD: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
 /// How many tasks a framework launches on one offer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Appetite {
+pub enum LaunchMode {
     /// All tasks that fit, like services do.
     AllThatFits,
     /// One task, so that the allocator compares shares after each launch: progressive filling.
@@ -58,7 +58,7 @@ struct Offer {
 /// A cluster in which frameworks receive offers and launch their tasks on them.
 #[derive(Debug)]
 pub struct Offers<'a> {
-    appetite: Appetite,
+    launch_mode: LaunchMode,
     shapes: &'a [Shape],
     asked: Vec<Resources>,
     free: Vec<Free>,
@@ -78,7 +78,7 @@ impl<'a> Offers<'a> {
         machines: Vec<(Free, &Reserved)>,
         roles: &[Role],
         shapes: &'a [Shape],
-        appetite: Appetite,
+        launch_mode: LaunchMode,
         seed: u64,
     ) -> Result<Offers<'a>, PlanError> {
         let asked = shapes.iter().map(offered::task);
@@ -93,10 +93,10 @@ impl<'a> Offers<'a> {
         let ids = (0..).map(|number| format!("{number:07}"));
         let roles = ids.zip(roles.iter().cloned());
         Ok(Offers {
-            appetite,
+            launch_mode,
             shapes,
             asked: asked.collect::<Result<_, _>>()?,
-            frameworks: Frameworks::new((Options::default(), seed), agents, roles)?,
+            frameworks: Frameworks::new(Options::default(), seed, agents, roles)?,
             random: SplitMix64::new(seed),
             now: Time::ZERO,
             free: machines.into_iter().map(|(free, _)| free).collect(),
@@ -198,7 +198,7 @@ impl<'a> Offers<'a> {
         let asked = &self.shapes[shape];
         for offer in offers {
             let free = &mut self.free[offer.place];
-            let sated = offer.used && self.appetite == Appetite::OneTask;
+            let sated = offer.used && self.launch_mode == LaunchMode::OneTask;
             if sated || !free.fits(asked) || offer.room.take(&self.asked[shape]).is_none() {
                 continue;
             }
@@ -217,7 +217,7 @@ impl<'a> Offers<'a> {
             if left.is_empty() {
                 continue;
             }
-            let again = offer.used && self.appetite == Appetite::OneTask;
+            let again = offer.used && self.launch_mode == LaunchMode::OneTask;
             let refuse = (!again).then_some(FOR_GOOD);
             self.frameworks
                 .give_back((self.now, number, offer.place), left, refuse);

@@ -1,7 +1,7 @@
 //! The answer of `--drain`.
 
 use super::json::drained_line;
-use super::{Asked, Emptied, SHOWN_MAX, print};
+use super::{Emptied, MoveRequest, SHOWN_MAX, print};
 use crate::cli::compact::soft_flag;
 use crate::cli::outputs::quoted;
 use crate::cli::session::{Answer, Done};
@@ -13,7 +13,7 @@ use tepui_plan::compact::{Soft, soften};
 use tepui_plan::input::Platform;
 use tepui_render::say;
 
-impl Asked<'_> {
+impl MoveRequest<'_> {
     pub(super) fn show_drained(&self, emptied: &Emptied<'_>) -> Done {
         let mut headline = self.drained_headline(emptied, emptied.verdict());
         let drained = emptied.drained;

@@ -9,7 +9,7 @@ mod survive;
 use super::compact::{Compact, given_up};
 use super::outputs::quoted;
 use super::session::{Answer, Done, Session};
-use super::source::doubts;
+use super::source::warnings;
 use crate::report::moves::{Moved, room_verdict, spread_verdict, violated};
 use crate::report::rearrange::Emptied;
 use crate::report::{Baseline, Headline, Step};
@@ -29,10 +29,10 @@ use tepui_plan::fit::demands;
 use tepui_plan::input::{Given, Wanted};
 use tepui_render::{Table, say, say_part};
 
-/// The most tasks for which `--for-shape` makes room.
+/// The most tasks for which `--for-shape` frees capacity.
 const COUNT_MAX: usize = 100_000;
 
-/// How many moves people are shown; all of them are in the JSON.
+/// How many moves the text output shows. The JSON output contains all of them.
 const SHOWN_MAX: usize = 40;
 
 #[derive(Debug, Args)]
@@ -53,13 +53,13 @@ pub(super) struct Rearrange {
     /// Show the moves of tasks that free the most for their cost, at most this many.
     #[arg(long, value_name = "N", conflicts_with = "drain")]
     pub(super) moves: Option<usize>,
-    /// What the moves are for. By default spread if moves can repair a constraint; otherwise
+    /// The goal of the moves. By default spread if moves can repair a constraint; otherwise
     /// fragments, or machines if no task uses GPUs.
     #[arg(long, value_enum, requires = "moves")]
     goal: Option<GoalName>,
-    /// Move tasks to make room for as many as possible of this shape: `cpus=8,mem=65536,gpus=8`.
-    /// With `role`, `app`, `constraint` or `--goal room`, make room for `count` tasks: by default
-    /// for one, or with `constraint=hostname:UNIQUE` for one on each host.
+    /// Move tasks so that as many tasks as possible of this shape fit: `cpus=8,mem=65536,gpus=8`.
+    /// With `role`, `app`, `constraint` or `--goal capacity`, free capacity for `count` tasks: by
+    /// default for one, or with `constraint=hostname:UNIQUE` for one on each host.
     #[arg(long, value_name = "SHAPE", requires = "moves")]
     for_shape: Option<Wanted>,
     /// Stop when moves free less than this for each unit of cost, in GPUs, machines or tasks.
@@ -82,13 +82,14 @@ pub(super) struct Rearrange {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum GoalName {
-    /// Idle GPUs that are useless for the workload's tasks.
+    /// Free idle GPUs that the workload's tasks cannot use.
     Fragments,
-    /// Machines, by moving all their tasks.
+    /// Empty machines by moving all their tasks.
     Machines,
-    /// Applications that violate GROUP_BY, UNIQUE or MAX_PER are spread again.
+    /// Rebalance applications that violate GROUP_BY, UNIQUE or MAX_PER.
     Spread,
-    /// Room for the tasks that wait, or for those of --for-shape.
+    /// Free capacity for waiting tasks, or for those of --for-shape. Alias: capacity.
+    #[value(alias = "capacity")]
     Room,
 }
 
@@ -135,11 +136,11 @@ impl Rearrange {
     fn limits(&self) -> Result<Limits, PlanError> {
         let is_repair = self.goal == Some(GoalName::Spread) || self.is_for_room();
         let wrong = if !self.min_benefit.is_finite() || self.min_benefit < 0.0 {
-            "--min-benefit must be a number from 0 on"
+            "--min-benefit must be a non-negative number"
         } else if self.min_benefit > 0.0 && is_repair {
-            "--min-benefit has no meaning for the goals spread and room: leave it out"
+            "--min-benefit does not apply to the goals spread and capacity: leave it out"
         } else if self.for_shape.is_some() && self.goal.is_some_and(|one| one != GoalName::Room) {
-            "--for-shape goes only with --goal room: leave one of them out"
+            "--for-shape can be combined only with --goal capacity: leave one of them out"
         } else {
             let moves = self.moves.unwrap_or(0);
             let min_benefit = self.min_benefit;
@@ -148,15 +149,15 @@ impl Rearrange {
         Err(PlanError::Mismatch(wrong.to_owned()))
     }
 
-    /// Whether room is wanted for certain tasks, and not for as many as possible.
+    /// Whether capacity is requested for specific tasks, rather than for as many as possible.
     fn is_for_room(&self) -> bool {
         let has_rules = |wanted: &Wanted| *wanted != wanted.without_rules();
         self.goal == Some(GoalName::Room) || self.for_shape.as_ref().is_some_and(has_rules)
     }
 }
 
-/// A question about moves, with its cluster.
-struct Asked<'a> {
+/// A request for moves, with its cluster.
+struct MoveRequest<'a> {
     arguments: &'a Compact,
     session: &'a Session<'a>,
     given: &'a Given,
@@ -174,14 +175,14 @@ struct Reached {
     goal: Goal,
     /// The goal's name in JSON, and the unit of benefits.
     names: (&'static str, &'static str),
-    /// `None` for the sentence about benefit and cost.
+    /// The verdict; `None` to use the default sentence about benefit and cost.
     verdict: Option<String>,
     /// The JSON fields of this goal.
     fields: Value,
     is_done: bool,
 }
 
-/// Answers what moves are wanted for. Without any, that is --drain.
+/// Runs `--moves` if it is given, and otherwise `--drain`.
 pub(super) fn run(arguments: &Compact, mut given: Given, session: &Session<'_>) -> Done {
     let input = &arguments.input;
     let wanted = &arguments.rearrange;
@@ -190,13 +191,13 @@ pub(super) fn run(arguments: &Compact, mut given: Given, session: &Session<'_>) 
     if let Some(soft) = arguments.soft() {
         let (softer, applications) = soften(&given.workload(), soft, &given.daemons());
         let sentence = given_up(&given.snapshot.constraints, &applications);
-        given.doubts.extend(sentence);
+        given.warnings.extend(sentence);
         given.snapshot.constraints = softer.constraints;
     }
     let filled = input.filled(&given, filling)?;
     let mut about = Headline {
         baseline: input.baseline(&given, filling, &filled),
-        notes: doubts(&given, &filled.snapshot),
+        notes: warnings(&given, &filled.snapshot),
         ..Headline::default()
     };
     let mut snapshot = &filled.snapshot;
@@ -210,11 +211,11 @@ pub(super) fn run(arguments: &Compact, mut given: Given, session: &Session<'_>) 
         };
         about.baseline = now.to_string();
     } else if !filled.pending.is_empty() && !given.snapshot.running.is_empty() {
-        let command = arguments.command("compact", "--moves 100 --goal room");
-        (about.next).push(Step::new("Make room for the tasks that wait", command));
+        let command = arguments.command("compact", "--moves 100 --goal capacity");
+        (about.next).push(Step::new("Free capacity for the waiting tasks", command));
     }
     session.budget.by_default(usual_steps(snapshot));
-    let asked = Asked {
+    let asked = MoveRequest {
         terms: wanted.terms(snapshot)?,
         measure: given.workload().measure(),
         violations: violations(snapshot),
@@ -243,14 +244,14 @@ pub(super) fn run(arguments: &Compact, mut given: Given, session: &Session<'_>) 
 
 /// A note that names violated constraints, and the command that repairs them.
 pub(super) fn uneven(arguments: &Compact, all: &[Violation]) -> (Option<String>, Option<Step>) {
-    // Other tasks may have to make room, so the command allows more moves than the least.
+    // Other tasks may have to move too, so the command allows more moves than the minimum.
     let flags = format!("--moves {} --goal spread", 10 * least_moves(all));
     let step = Step::new("Spread them again", arguments.command("compact", &flags));
     let note = format!("constraints are violated now: {}.", violated(all));
     (!all.is_empty()).then_some((note, step)).unzip()
 }
 
-impl Asked<'_> {
+impl MoveRequest<'_> {
     fn search(&self, limits: Limits) -> Result<Reached, PlanError> {
         let wanted = &self.arguments.rearrange;
         let budget = &self.session.budget;
@@ -261,7 +262,7 @@ impl Asked<'_> {
         if wanted.goal == Some(GoalName::Spread) || is_open && limits.min_benefit == 0.0 {
             let reached = self.spread(limits.moves);
             if !is_open || !reached.found.groups.is_empty() {
-                // The exit status of a command without this goal was always 0.
+                // For compatibility, the exit status is 0 unless the user requested this goal.
                 let is_done = reached.is_done || is_open;
                 return Ok(Reached { is_done, ..reached });
             }
@@ -408,9 +409,11 @@ fn bad_shape(why: impl std::fmt::Display) -> PlanError {
 fn tasks_of(snapshot: &mut Snapshot, wanted: Wanted) -> Result<Vec<Task>, String> {
     let count = wanted.count;
     let mut models = ModelNames(snapshot.models.clone());
-    let demand = demands(snapshot, &[wanted], "", &mut models)?.remove(0);
+    let demand = demands(snapshot, &[wanted], "", &mut models)
+        .map_err(|error| error.to_string())?
+        .remove(0);
     let count = count.map(|count| count as usize);
-    // If no host could run a daemon, one task that waits says so.
+    // If no host could run the daemon, use one task, so that the result shows it as waiting.
     let count = count.unwrap_or_else(|| hosts_without(snapshot, &demand).unwrap_or(1).max(1));
     if count > COUNT_MAX {
         return Err(format!("asks for {count} tasks: the most is {COUNT_MAX}"));

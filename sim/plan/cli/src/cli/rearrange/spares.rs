@@ -2,9 +2,9 @@
 //! loss of any one host, or rack.
 //!
 //! The search starts from a plan that drains as many machines as possible. As long as the check of
-//! `what-if --lose-any` fails, it keeps machines on as spares for the tasks that wait. If no
-//! drained machine suits these tasks, for example because all those with GPUs stay on, it drains
-//! again, and moves nothing onto some machines that have room for them now.
+//! `what-if --lose-any` fails, it keeps machines on as spares for the waiting tasks. If no drained
+//! machine suits these tasks, for example because all machines with GPUs stay on, it drains again,
+//! and moves nothing onto some machines that currently have capacity for them.
 
 use crate::cli::what_if::{futures, simulate, with_unsure};
 use std::cmp::Reverse;
@@ -22,10 +22,10 @@ use tepui_what_if::{Answer, AnyLoss, Changes, Loss, Losses, Settings, Simulator,
 /// The most checks that add spares to one plan. Each adds those for one loss.
 const ROUNDS_MAX: usize = 200;
 
-/// How often the machines are drained again, each time with twice as much room left alone.
+/// How often the drain is retried, each time with twice as much capacity kept free.
 const ATTEMPTS_MAX: u32 = 8;
 
-/// The most spares, times all machines, that are tried for whether they are needed after all.
+/// Limits the work of checking whether spares are still needed: the most spares times machines.
 const RELEASES_MAX: usize = 20_000;
 
 pub(super) struct Search<'a> {
@@ -37,7 +37,7 @@ pub(super) struct Search<'a> {
     /// `host`, or an attribute.
     pub(super) field: &'a str,
     pub(super) settings: Settings,
-    /// Only shows progress: a budget must not decide survival.
+    /// Used only to show progress, because a budget must not affect the verdict.
     pub(super) budget: &'a Budget,
 }
 
@@ -62,7 +62,7 @@ struct Failure {
 }
 
 impl Search<'_> {
-    /// The best plan that was found; `None` if not even the present cluster survives. `tightest`
+    /// The best plan that was found; `None` if not even the current cluster survives. `tightest`
     /// drains the most machines without regard to losses.
     pub(super) fn best(&self, tightest: &Drained) -> Result<Option<Plan>, PlanError> {
         values(&self.snapshot.machines, self.field)?;
@@ -76,7 +76,8 @@ impl Search<'_> {
                 best = balanced;
             }
         }
-        // Moves can do harm, so the last resorts are the idle machines, and the present cluster.
+        // Moves can make things worse, so fall back to draining only idle machines, and then to
+        // draining none.
         let mut idle = drained_machines(tightest);
         idle.retain(|machine| tightest.machines[*machine].tasks == 0);
         for off in [idle, BTreeSet::new()] {
@@ -104,7 +105,8 @@ impl Search<'_> {
                 Ok(plan) => return Ok(Some(plan)),
                 Err(failure) => failure,
             };
-            // Other losses need room too, and the machine with the room may be the lost one.
+            // Other losses need capacity too, and the machine with the free capacity may be the one
+            // that is lost.
             let wanted = failure.waiting.len() << (attempt + 1);
             failure.waiting = Vec::from_iter(failure.waiting.iter().cycle().take(wanted).cloned());
             let open = (0..terms.open.len()).filter(|machine| terms.open[*machine]);
@@ -122,7 +124,7 @@ impl Search<'_> {
     }
 
     fn drain(&self, terms: &Terms) -> Drained {
-        self.budget.tell("draining again, with room for losses");
+        self.budget.tell("draining again, with capacity for losses");
         let by = (self.measure, self.settings.policy, self.settings.seed);
         let budget = Budget::of(usual_steps(self.snapshot));
         drain_within(self.snapshot, terms, by, &budget)
@@ -148,7 +150,8 @@ impl Search<'_> {
         turns.sort_unstable();
         let mut terms = self.terms.clone();
         for (.., machine) in turns.iter().take(machines.len() - tightest.freed.machines) {
-            // It stays on, and unlike a machine that the user exempts, it still accepts tasks.
+            // The machine stays on, and unlike a machine that the user exempts, it still accepts
+            // tasks.
             terms.exempt[*machine] = true;
         }
         terms
@@ -191,7 +194,7 @@ impl Search<'_> {
         plan: &mut Plan,
         spares: &[usize],
     ) -> Result<(), PlanError> {
-        // Each check of such a cluster takes as long as is allowed.
+        // If losses are only sampled, each check takes the maximum time, so skip this step.
         if plan.losses.as_ref().is_some_and(Losses::is_sample) {
             return Ok(());
         }
@@ -297,7 +300,7 @@ impl Search<'_> {
         waiting
     }
 
-    /// Machines of `off` that outlast the loss and have room for the waiting tasks.
+    /// The machines in `off` that are not part of the loss and have capacity for the waiting tasks.
     fn spares_for(
         &self,
         moved: &Snapshot,

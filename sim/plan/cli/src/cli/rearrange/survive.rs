@@ -1,7 +1,7 @@
 //! The answer of `--survive`.
 
 use super::spares::Search;
-use super::{Asked, Emptied};
+use super::{Emptied, MoveRequest};
 use crate::cli::outputs::quoted;
 use crate::cli::session::Done;
 use crate::cli::source::Filled;
@@ -12,7 +12,7 @@ use tepui_core::allocator::AgentOrder;
 use tepui_plan::compact::drain::Drained;
 use tepui_what_if::Settings;
 
-impl Asked<'_> {
+impl MoveRequest<'_> {
     /// Answers with the part of `tightest`, or another plan, that survives any loss of `field`.
     pub(super) fn show_surviving(&self, field: &str, tightest: &Drained, filled: &Filled) -> Done {
         let search = Search {

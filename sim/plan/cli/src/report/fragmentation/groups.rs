@@ -24,7 +24,7 @@ impl Fragmented<'_> {
                 .collect()
         };
         // Skip attributes that have a different value on almost every machine, because such groups
-        // say nothing.
+        // are not informative.
         let tells = |values: usize| values <= BARS_MAX || 2 * values <= self.machines.len();
         let all = members
             .into_iter()

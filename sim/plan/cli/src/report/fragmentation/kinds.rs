@@ -11,7 +11,12 @@ use tepui_render::Table;
 const SHOWN_MAX: usize = 30;
 
 /// The headers of the table of kinds: on the page, and in the CSV file.
-const HEADERS: [&str; 4] = ["tasks of", "each requests", "tasks", "machines with room"];
+const HEADERS: [&str; 4] = [
+    "tasks of",
+    "each requests",
+    "tasks",
+    "machines with capacity",
+];
 pub(super) const COLUMNS: [&str; 4] = ["applications", "shape", "tasks", "machines_with_room"];
 
 /// The most applications that are named for a kind.
@@ -20,9 +25,9 @@ const NAMED_MAX: usize = 3;
 impl Fragmented<'_> {
     pub(super) fn kinds(&self) -> Part {
         let mut text = vec![
-            "Stranded is what stays idle on a machine with any mix of these tasks, which run or \
-             are to come. Tasks of one kind request the same resources, and may run on the same \
-             machines. Constraints, limits and reservations count."
+            "A resource is stranded if it stays idle on a machine with any mix of these running \
+             and arriving tasks. Tasks of one kind request the same resources, and may run on \
+             the same machines. Constraints, limits and reservations count."
                 .to_owned(),
         ];
         if self.kinds.len() > SHOWN_MAX {

@@ -59,7 +59,8 @@ impl OfMachine {
     pub fn new(
         machine: &Machine,
         model: &str,
-        (free, fragment_milli): (&Free, f64),
+        free: &Free,
+        fragment_milli: f64,
         stranded: &Stranded,
     ) -> OfMachine {
         let mut groups = machine.attributes.clone();
@@ -241,7 +242,7 @@ impl Fragmented<'_> {
     #[must_use]
     pub fn worst(&self) -> Vec<&OfMachine> {
         match self.dearest() {
-            // Numbers that are not negative have the order of their bits.
+            // Non-negative floats sort in the same order as their bit patterns.
             GPUS => self.first_by(|machine| machine.fragment_milli.to_bits()),
             other => self.first_by(|machine| machine.stranded[other]),
         }
@@ -272,7 +273,8 @@ impl Fragmented<'_> {
         let dearest = self.dearest();
         let name = NAMES[dearest];
         if self.kinds.is_empty() {
-            return "No tasks run or are to come, so all that is idle is stranded.".to_owned();
+            return "No tasks are running or arriving, so all idle resources are stranded."
+                .to_owned();
         }
         if sum.idle[dearest] <= 0.0 {
             return format!("No {name} {} idle.", is(dearest));

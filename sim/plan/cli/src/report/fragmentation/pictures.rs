@@ -31,7 +31,8 @@ impl Fragmented<'_> {
     /// A picture with a bar for each machine or group that has the resource, in the given order.
     fn bars<'s>(
         &self,
-        (name, title): (&str, &str),
+        name: &str,
+        title: &str,
         reading: String,
         sums: impl Iterator<Item = (&'s str, Sum)>,
     ) -> Option<Figure> {
@@ -57,7 +58,7 @@ impl Fragmented<'_> {
             .map(|machine| (machine.name.as_str(), Sum::of([machine])));
         Part {
             heading: "Where".to_owned(),
-            figures: Vec::from_iter(self.bars(("machines", &title), self.concentration(), sums)),
+            figures: Vec::from_iter(self.bars("machines", &title, self.concentration(), sums)),
             ..Part::default()
         }
     }
@@ -159,7 +160,7 @@ impl Fragmented<'_> {
         Part {
             heading: format!("By {attribute}"),
             text: Vec::from_iter((more > 0).then_some(text)),
-            figures: Vec::from_iter(self.bars((&file, &title), reading, sums)),
+            figures: Vec::from_iter(self.bars(&file, &title, reading, sums)),
             tables: vec![self.table_of(attribute, &groups)],
         }
     }

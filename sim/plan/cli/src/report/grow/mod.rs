@@ -35,15 +35,15 @@ pub struct Grown<'a> {
     pub types: &'a [MachineType],
     /// The plan without moves.
     pub best: Best,
-    /// Why that plan is empty.
+    /// Why the plan without moves is empty, if it is.
     pub failed: Option<NotEnough>,
     /// A sentence about how many of the bought machines go to which rack.
     pub places: Option<String>,
     /// Cheaper purchases that are enough after some moves, those with the fewest moves first.
     pub moved: Vec<AfterMoves>,
-    /// The moves that make room for per-host daemons, and how many instances get none even then.
+    /// The moves that free capacity for per-host daemons, and how many instances still do not fit.
     pub daemons: Option<(AfterMoves, usize)>,
-    /// A cheaper fleet, if existing machines may be given back.
+    /// A cheaper fleet, if existing machines can be returned.
     pub exchange: Option<Exchange>,
 }
 
@@ -80,8 +80,8 @@ impl Grown<'_> {
             };
             let buy = self.instead(after, "");
             return format!(
-                "Buying alone makes no room for per-host daemons on full hosts. Move tasks away: \
-                 buy {buy}{when}.{rest}"
+                "Buying alone frees no capacity for per-host daemons on full hosts. Move tasks \
+                 away: buy {buy}{when}.{rest}"
             );
         }
         let mut text = match (bought.is_empty(), left) {
@@ -178,7 +178,8 @@ impl Grown<'_> {
         let points = self.points().iter();
         let all = points.flat_map(|point| [point.price_milli, point.bound_milli]);
         let has_parts = all.chain([milli]).any(|milli| milli % 1000 != 0);
-        Cell::number(milli as f64 / 1000.0, 3 * usize::from(has_parts))
+        let decimals = if has_parts { 3 } else { 0 };
+        Cell::number(milli as f64 / 1000.0, decimals)
     }
 
     fn shown(&self, milli: i64) -> String {
@@ -309,9 +310,12 @@ impl Grown<'_> {
     /// another, and not all at once.
     fn curve(&self) -> Option<String> {
         let largest = self.points().iter().map(|point| point.price_milli).max()?;
-        let at_once = self.best.plan.at_once_milli.filter(|_| largest > 0)?;
+        if largest <= 0 {
+            return None;
+        }
+        let at_once = self.best.plan.at_once_milli?;
         let earlier = "Machines are chosen for the largest workload, so that an earlier moment may \
-                       cost more than by itself.";
+                 cost more than on its own.";
         Some(match largest > at_once {
             false => {
                 format!("The whole curve costs no more than its largest workload alone. {earlier}")

@@ -33,7 +33,8 @@ impl Grown<'_> {
         table
     }
 
-    /// The moves that make room for daemons, and those of the exchange. At most one has any.
+    /// The moves that free capacity for daemons, or those of the exchange. At most one of the two
+    /// has moves.
     pub(super) fn other_moves(&self) -> Option<&AfterMoves> {
         let daemons = self.daemons.as_ref().map(|(after, _)| after);
         daemons.or(self.exchange.as_ref().map(|one| &one.after))

@@ -49,7 +49,7 @@ fn a_snapshot() -> impl Strategy<Value = (Snapshot, Measure)> {
             None => cluster,
         };
         let measure = cluster.measure();
-        // Run only two thirds of the tasks, so that there is room for moves.
+        // Run only two thirds of the tasks, so that moves are possible.
         let mut order = Order::by_name(&cluster);
         order.arrivals.retain(|task| task % 3 != 2);
         let (snapshot, _) = Snapshot::filled(&cluster, &order, &measure, policy, (u32::MAX, seed));

@@ -1,4 +1,4 @@
-//! Tests the moves that spread applications again, and those that make room for waiting tasks.
+//! Tests the moves that rebalance applications, and those that free capacity for waiting tasks.
 
 use super::*;
 use crate::pages::ask;

@@ -6,9 +6,9 @@ use std::path::Path;
 use std::process::ExitCode;
 use tepui_plan_cli::cli;
 
-/// Runs a command on these files. Returns its exit status, and the page with its report, or an
-/// empty text if there is none. Pictures are removed from the page, and so are the headers that
-/// cells repeat for narrow screens.
+/// Runs a command on these files. Returns its exit status and its HTML report, or an empty string
+/// if there is none. Pictures are removed from the report, and so are the headers that cells repeat
+/// for narrow screens.
 pub fn ask(name: &str, files: &[(&str, &str)], command: &str) -> (u8, String) {
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("pages-{name}"));
     let _ = fs::remove_dir_all(&directory);
@@ -31,7 +31,7 @@ pub fn ask(name: &str, files: &[(&str, &str)], command: &str) -> (u8, String) {
     (status, without(&page, " data-header=\"", "\""))
 }
 
-/// Removes all parts of a text that begin with `begin` and end with `end`.
+/// Removes all parts of a string that start with `begin` and end with `end`.
 fn without(text: &str, begin: &str, end: &str) -> String {
     let mut parts = text.split(begin);
     let first = parts.next().unwrap_or_default();

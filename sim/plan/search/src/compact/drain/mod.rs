@@ -22,9 +22,9 @@ use std::ops::RangeInclusive;
 use tepui_core::placement::{Amounts, Capacity, Free, Measure, Policy};
 use tepui_core::rng::mix;
 
-/// For how many turns without progress a machine is tried in the first round. Each further round
-/// has four times as many, up to the second number for each task of the cluster.
-const PATIENCE: (usize, usize) = (100, 30);
+/// How many turns without progress are spent on a machine in the first round. Each further round
+/// has four times as many, up to the second number times the cluster's tasks.
+const STALL_LIMIT: (usize, usize) = (100, 30);
 
 /// A round ends after so many machines that could not be emptied.
 const FAILURES_MAX: usize = 8;
@@ -36,7 +36,7 @@ pub struct Drainable {
     pub tasks: usize,
     /// The cost of moving them.
     pub cost: i64,
-    /// Whether it could be drained if no other machine was.
+    /// Whether the machine could be drained if no other machine was.
     pub alone: bool,
     /// Whether it is one of the machines that could all be drained together.
     pub together: bool,
@@ -82,7 +82,7 @@ impl Drained {
         for (machine, one) in machines.iter_mut().enumerate() {
             one.together = off.contains(&machine);
             one.alone |= one.together;
-            // That was the reason in the other plan.
+            // The blocking task applied only to the previous plan.
             one.blocked_by = None;
             if one.together {
                 freed.add(Amounts::of_capacity(&snapshot.machines[machine].capacity));
@@ -322,13 +322,18 @@ impl<'a> Search<'a> {
     }
 
     /// Closes the machines that are empty. Then empties one machine after another, as long as its
-    /// tasks fit on the others and `goes_on` agrees.
-    fn greedy(&self, board: &mut Board<'a>, order: &[usize], goes_on: impl Fn(u64) -> bool) {
+    /// tasks fit on the others and `should_continue` agrees.
+    fn greedy(
+        &self,
+        board: &mut Board<'a>,
+        order: &[usize],
+        should_continue: impl Fn(u64) -> bool,
+    ) {
         for machine in order {
             board.set_open(*machine, !self.is_off(board, *machine));
         }
         for machine in order {
-            if goes_on(std::mem::take(&mut board.steps)) {
+            if should_continue(std::mem::take(&mut board.steps)) {
                 // A machine that cannot be emptied stays on.
                 let _ = self.empty(board, *machine, true);
             }
@@ -381,13 +386,13 @@ impl<'a> Search<'a> {
         let staying = rooms.iter().zip(stays).filter(|(_, stays)| **stays);
         let there = total(staying.map(|(room, _)| Amounts::of_free(room)));
         let mut packing = Packing::new(self.start.clone(), rooms, &there, self.by.2);
-        // If not all of these machines can go, the small ones are the most.
+        // If these machines cannot all be drained, starting with the small ones drains the most.
         let size = |one: usize| packing.size(&Amounts::of_free(&rooms[one])).to_bits();
 
         order.sort_by_key(|machine| (stays[*machine], size(*machine)));
         let mut count = 0;
-        let mut patience = PATIENCE.0;
-        while patience <= PATIENCE.0.max(PATIENCE.1 * self.start.at.len()) {
+        let mut stall_limit = STALL_LIMIT.0;
+        while stall_limit <= STALL_LIMIT.0.max(STALL_LIMIT.1 * self.start.at.len()) {
             let mut failures = 0;
             order.retain(|machine| {
                 let is_over =
@@ -395,13 +400,13 @@ impl<'a> Search<'a> {
                 if is_over || !packing.may_empty(*machine) {
                     return true;
                 }
-                let is_off = packing.empty(*machine, patience, self.budget);
+                let is_off = packing.empty(*machine, stall_limit, self.budget);
                 count += usize::from(is_off);
                 failures = if is_off { 0 } else { failures + 1 };
                 self.tell(count.max(known));
                 !is_off
             });
-            patience *= 4;
+            stall_limit *= 4;
         }
         packing.board
     }

@@ -1,11 +1,11 @@
-//! Finds places for the tasks of a machine when this is hard: the other machines have enough free
-//! resources in total, but too little on any single machine.
+//! Places the tasks of a machine in the hard case: the other machines have enough free resources in
+//! total, but too little on any single machine.
 //!
-//! A task that fits nowhere takes the place of a few that weigh less together, and these look for a
-//! place next. At first a task weighs what it requests of scarce resources. Its kind gains weight
-//! whenever there is no such exchange, so that in the end the tasks without a place are those that
-//! find one easily (weighted local search: Morris 1993). Only the result is a valid placement;
-//! `sequence` finds the moves that lead to it.
+//! A task that fits nowhere displaces a few tasks that weigh less together, and these are placed
+//! next. A task's initial weight is its request of scarce resources. Its kind gains weight whenever
+//! no such exchange exists, so that eventually only easily placed tasks remain (weighted local
+//! search: Morris 1993). Only the final result is a valid placement; `sequence` finds the moves
+//! that lead to it.
 
 use crate::budget::Budget;
 use crate::cluster::Rules;
@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use tepui_core::placement::{Amounts, Free};
 use tepui_core::rng::SplitMix64;
 
-/// On how many machines a task looks for free room, and then for tasks that it could replace.
+/// How many machines are searched for free capacity, and then for tasks to displace.
 const TRIED: (usize, usize) = (256, 16);
 
 /// The most tasks that one task replaces.
@@ -49,7 +49,7 @@ pub(super) struct Packing<'a> {
     random: SplitMix64,
 }
 
-/// The search for the lightest tasks whose room is enough for another one.
+/// The search for the lightest tasks that free enough capacity for another task.
 #[derive(Default)]
 struct Exchange {
     task: usize,
@@ -64,7 +64,8 @@ struct Exchange {
 }
 
 impl<'a> Packing<'a> {
-    /// `there` is the sum of what the machines have that are expected to stay on.
+    /// Prepares the search. `there` is the total capacity of the machines that are expected to stay
+    /// on.
     pub(super) fn new(board: Board<'a>, rooms: &[Free], there: &Amounts, seed: u64) -> Self {
         let mut used = Amounts::default();
         let mut loose = vec![false; board.at.len()];
@@ -117,9 +118,9 @@ impl<'a> Packing<'a> {
         tasks.iter().all(|task| self.loose[*task]) && free.contains(&asked)
     }
 
-    /// Empties and closes a machine, or changes nothing. Gives up with the budget, or after
-    /// `patience` turns without progress.
-    pub(super) fn empty(&mut self, machine: usize, patience: usize, budget: &Budget) -> bool {
+    /// Empties and closes a machine, or changes nothing. Gives up when the budget is exhausted, or
+    /// after `stall_limit` turns without progress.
+    pub(super) fn empty(&mut self, machine: usize, stall_limit: usize, budget: &Budget) -> bool {
         self.stay.retain(|other| *other != machine);
         self.before.clear();
         let tenants = self.board.tenants.iter();
@@ -128,7 +129,7 @@ impl<'a> Packing<'a> {
         (self.board.on[machine].clone().into_iter()).for_each(|task| self.lift(task));
         let mut least = f64::MAX;
         let mut in_vain = 0;
-        while !self.left.is_empty() && in_vain < patience && self.board.spend(budget) {
+        while !self.left.is_empty() && in_vain < stall_limit && self.board.spend(budget) {
             self.turn();
             let size = self.left.iter().map(|task| self.size_of(*task)).sum();
             in_vain = if size < least { 0 } else { in_vain + 1 };
@@ -256,7 +257,8 @@ impl<'a> Packing<'a> {
         exchange.steps += 5 + 2 * self.board.on[machine].len() as u64;
     }
 
-    /// Adds tasks from an index on to those chosen, which have this weight, until none is missing.
+    /// Adds tasks, starting at an index, to the chosen tasks of the given weight, until enough
+    /// resources are freed.
     fn extend(&self, search: &mut Exchange, machine: usize, now: (usize, f64), missing: &Amounts) {
         let more = ASIDE_MAX - search.chosen.len() as i64;
         for index in now.0..search.tasks.len() {

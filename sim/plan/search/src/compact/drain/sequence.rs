@@ -5,17 +5,18 @@ use crate::place::Placement;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// Moves the tasks of a board until each kind of task has the places that it has in `goal`. Where
-/// tasks wait for each other's room, one of them goes to a third machine first. Ends early if that
-/// does not help, so the caller must look which machines are empty.
+/// Moves the tasks of a board until each kind of task is placed as in `goal`. If tasks block each
+/// other, one of them first moves to a third machine. Stops early if that does not help, so the
+/// caller must check which machines are empty.
 pub(super) fn reach(board: &mut Board<'_>, goal: &Board<'_>) {
     let (mut leaving, mut places) = differences(board, goal);
     let mut has_stopped = vec![false; board.at.len()];
     let stays = |machine: usize| !goal.on[machine].is_empty();
-    // A stop takes no room that another task needs if its machine is switched off later.
+    // A temporary stop on a machine that will be switched off takes no capacity that another task
+    // needs.
     let mut stops: Vec<usize> = (0..board.on.len()).collect();
     stops.sort_by_key(|machine| stays(*machine));
-    // Tasks of machines that stay on move first, because they make room for the others.
+    // Tasks on machines that stay on move first, because they free capacity for the others.
     let mut takes_all = false;
     while !places.is_empty() {
         let before = places.len();
@@ -41,7 +42,7 @@ pub(super) fn reach(board: &mut Board<'_>, goal: &Board<'_>) {
         }
         let stop = places.iter().find_map(|(kind, to)| {
             let holds_room = |task: &usize| leaving[board.kind_of[*task]].contains(task);
-            // If there is room, a constraint forbids the direct way.
+            // If the target has capacity, a constraint must be what blocks the direct move.
             let tasks: Vec<usize> = match has_room(board, *kind, *to) {
                 true => leaving[*kind].clone(),
                 false => (board.on[to.place].iter().copied().filter(holds_room)).collect(),

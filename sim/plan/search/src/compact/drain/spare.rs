@@ -13,7 +13,7 @@ const DEPTH: usize = 2;
 /// the most for one machine.
 const EFFORT: (usize, usize) = (187_500, 1500);
 
-/// The same for the steps of the search through all ways to place the tasks of one machine.
+/// Like [`EFFORT`], for the steps of the exhaustive search that places the tasks of one machine.
 const STEPS: (usize, usize) = (5_000_000, 4000);
 
 /// How many of the `doubtful` machines may fail, any one of them, while all tasks on the others

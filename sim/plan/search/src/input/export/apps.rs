@@ -123,7 +123,9 @@ pub(super) fn read(
             Some(own) => drop(given.snapshot.constraints.insert(application, own)),
             None => obstacle = Some("a constraint that the planner cannot read"),
         }
-        if let Some(why) = obstacle.filter(|_| !app.instances.is_empty()) {
+        if let Some(why) = obstacle
+            && !app.instances.is_empty()
+        {
             pinned.entry(why).or_default().push(id.as_str());
         }
         rules.is_pinned = obstacle.is_some();
@@ -134,7 +136,7 @@ pub(super) fn read(
             "the tasks of {} are not moved, because of {why}",
             some_of(&ids)
         );
-        given.doubts.push(note);
+        given.warnings.push(note);
     }
     Ok(all)
 }
@@ -171,7 +173,7 @@ fn fixed_ports(needs: &Needs) -> impl Iterator<Item = u16> {
     needs.ports.iter().copied().filter(|port| *port != 0)
 }
 
-/// What the cluster has that the planner cannot tell apart.
+/// The features of the cluster that the planner cannot model.
 struct Obstacles<'e> {
     export: &'e Export,
     /// The fixed ports that several apps need, or that some agent does not have.
@@ -203,7 +205,7 @@ impl<'e> Obstacles<'e> {
     }
 
     fn why_pinned(&self, app: &AppPlacement) -> Option<&'static str> {
-        // No `..` here: a new need must be expressed, or must pin the app.
+        // No `..` here: a new field must either be modelled, or pin the app.
         let Needs {
             cpus: _,
             mem: _,
@@ -215,7 +217,7 @@ impl<'e> Obstacles<'e> {
             disk_constraints: _,
             accepted_roles,
         } = &app.needs;
-        // These stay on their agents anyway.
+        // Apps with volumes, and apps on every agent, stay on their agents anyway.
         if !volumes.is_empty() || app.definition.app.every_agent {
             return None;
         }
@@ -230,7 +232,7 @@ impl<'e> Obstacles<'e> {
         } else if fixed_ports(&app.needs).any(|port| self.scarce_ports.contains(&port)) {
             Some("a fixed port that another app needs too, or that not all agents have")
         } else if app.is_changing || app.instances.iter().any(|one| one.task.is_outdated) {
-            Some("an upgrade that has not ended")
+            Some("an unfinished rolling update")
         } else if !(self.export.secrets).has_all(app.definition.app.secret_names()) {
             Some("a missing secret")
         } else {

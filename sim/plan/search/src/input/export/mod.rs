@@ -73,14 +73,14 @@ pub fn read_export(export: Export, labelled: &Snapshot) -> Result<Given, PlanErr
             let total = agent.total().map_err(damaged)?;
             let mut own = occupants.remove(id).unwrap_or_default();
             own.extend(pinned_rest(agent, &total, &own, &all_apps));
-            add_agent(&mut given.snapshot, (machine, &total), &own, &mut models)?;
+            add_agent(&mut given.snapshot, machine, &total, &own, &mut models)?;
         }
     }
     let snapshot = &mut given.snapshot;
     (snapshot.running).sort_by(|a, b| (&a.task.name, a.machine).cmp(&(&b.task.name, b.machine)));
     snapshot.models = models.0;
     snapshot.roles = roles(&export);
-    given.doubts.extend(export.gaps.iter().map(|gap| {
+    given.warnings.extend(export.gaps.iter().map(|gap| {
         let sentence = gap.to_string();
         sentence.trim_end_matches('.').to_owned()
     }));
@@ -91,7 +91,8 @@ pub fn read_export(export: Export, labelled: &Snapshot) -> Result<Given, PlanErr
     Ok(given)
 }
 
-/// By agent and name. An executor counts for its first task, because it moves with that.
+/// The tasks, sorted by agent and name. An executor's resources count for its first task, because
+/// they move with it.
 fn occupants_of<'e>(
     framework: &'e Framework,
     apps: &BTreeMap<PathId, AppRules>,
@@ -149,12 +150,15 @@ fn note_other_resources(occupant: &Occupant, unmodelled: &mut Unmodelled) {
     }
 }
 
-/// In thousandths. Further disks count for nothing, because only volumes can use them.
+/// The amount of a resource, in thousandths. Additional disks are ignored, because only volumes can
+/// use them.
 fn exact(item: &Resource) -> Amounts {
     let mut amounts = Amounts::default();
     let is_further_disk = (item.kind.disk.as_ref()).is_some_and(|disk| disk.source.is_some());
-    let Some(resource) = dimension(item).filter(|_| !is_further_disk && !item.kind.revocable)
-    else {
+    if is_further_disk || item.kind.revocable {
+        return amounts;
+    }
+    let Some(resource) = dimension(item) else {
         return amounts;
     };
     amounts[resource] = match &item.value {
@@ -200,7 +204,8 @@ fn machine(export: &Export, id: &AgentId, agent: &Agent) -> Machine {
     }
 }
 
-/// What no listed task uses, but no other one can get: anonymous load, and each idle reservation.
+/// Resources that no listed task uses, but that are unavailable to others: anonymous load, and idle
+/// reservations.
 fn pinned_rest(
     agent: &Agent,
     total: &Resources,
@@ -241,7 +246,8 @@ fn pinned_rest(
 
 fn add_agent(
     snapshot: &mut Snapshot,
-    (mut machine, total): (Machine, &Resources),
+    mut machine: Machine,
+    total: &Resources,
     occupants: &[Occupant],
     models: &mut ModelNames,
 ) -> Result<(), PlanError> {

@@ -1,5 +1,6 @@
 //! Parses reservations, attributes and prices, which lists and YAML files write in the same way.
 
+use crate::InvalidValue;
 use crate::cluster::roles::ANY;
 use crate::input::size::split_unit;
 use std::collections::BTreeMap;
@@ -14,7 +15,7 @@ use tepui_core::placement::{Amounts, Capacity};
 pub fn reservations(
     by_role: BTreeMap<Arc<str>, Amounts>,
     capacity: &Capacity,
-) -> Result<BTreeMap<Arc<str>, Amounts>, String> {
+) -> Result<BTreeMap<Arc<str>, Amounts>, InvalidValue> {
     let mut reserved = by_role;
     reserved.remove(ANY);
     let mut sum = Amounts::default();
@@ -22,11 +23,11 @@ pub fn reservations(
     let all = Amounts::of_capacity(capacity);
     for (resource, amount) in sum.iter() {
         if amount > all[resource] {
-            return Err(format!(
-                "{} {resource} are reserved, but there are only {}",
-                resource.shown(amount),
-                resource.shown(all[resource])
-            ));
+            return Err(InvalidValue::OverReserved {
+                resource,
+                reserved: amount,
+                total: all[resource],
+            });
         }
     }
     Ok(reserved)
@@ -46,13 +47,18 @@ pub(super) fn attributes(text: &str) -> Result<BTreeMap<String, String>, String>
             Some((name, value)) if !name.is_empty() => {
                 all.insert(name.to_owned(), value.to_owned());
             }
-            _ => return Err(format!("'{part}' is no attribute: write rack=r1;zone=z1")),
+            _ => {
+                return Err(format!(
+                    "'{part}' is not an attribute: write rack=r1;zone=z1"
+                ));
+            }
         }
     }
     Ok(all)
 }
 
-/// The number of a price such as `$0.096 hourly` or `12,50 EUR/month`; any other text as it is.
+/// The number in a price such as `$0.096 hourly` or `12,50 EUR/month`. Any other string is returned
+/// unchanged.
 pub(super) fn without_currency(text: &str) -> &str {
     let periods = "per h hr hour hourly day daily mo month monthly yr year yearly annually";
     let is_known = |word: &str| {
@@ -79,9 +85,9 @@ pub(super) fn without_currency(text: &str) -> &str {
 ///
 /// # Errors
 /// If the text is invalid.
-pub fn price(text: &str) -> Result<i64, String> {
+pub fn price(text: &str) -> Result<i64, InvalidValue> {
     match text.parse::<f64>() {
         Ok(price) if (0.0..=1e9).contains(&price) => Ok((price * 1000.0).round() as i64),
-        _ => Err(format!("'{text}' is no price: write a number such as 1.25")),
+        _ => Err(InvalidValue::Price(text.to_owned())),
     }
 }

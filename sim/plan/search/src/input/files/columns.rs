@@ -49,9 +49,9 @@ impl FromStr for ColumnName {
     type Err = String;
 
     fn from_str(text: &str) -> Result<ColumnName, String> {
-        let (usual, theirs) = text
-            .split_once('=')
-            .ok_or_else(|| format!("'{text}' names no two columns: write memory_mib=ram*1024"))?;
+        let (usual, theirs) = text.split_once('=').ok_or_else(|| {
+            format!("'{text}' does not name two columns: write memory_mib=ram*1024")
+        })?;
         let (list, usual) = match usual.split_once('.') {
             Some(("nodes", usual)) => (Some(List::Nodes), usual),
             Some(("tasks", usual)) => (Some(List::Tasks), usual),
@@ -249,7 +249,7 @@ pub(super) fn guess(usual: &str, list: List, header: &csv::StringRecord) -> Vec<
     found
 }
 
-/// Whether a text has columns for cpus and memory, or is a forecast.
+/// Whether a file has columns for cpus and memory, or is a forecast.
 #[must_use]
 pub fn is_list(text: &str) -> bool {
     let score = |names: &[&str]| {
@@ -292,17 +292,17 @@ pub(super) struct Largest<'a> {
 impl Largest<'_> {
     /// Warnings for the user about unrealistic amounts, because their column probably has other
     /// units.
-    pub fn doubts(&self) -> Vec<String> {
+    pub fn warnings(&self) -> Vec<String> {
         let (what, cpus, memory) = match self.list {
             List::Nodes | List::Types => ("machine has", 1_000..4_096_000, 1_024..1 << 26),
             List::Tasks => ("task wants", 20..4_096_000, 8..1 << 26),
         };
         let list = self.list.name();
         // Suggests a factor that makes the value realistic.
-        let doubt = |place: usize,
-                     shown: String,
-                     usual: &str,
-                     (value, usually): (i64, &Range<i64>)| {
+        let warning = |place: usize,
+                       shown: String,
+                       usual: &str,
+                       (value, usually): (i64, &Range<i64>)| {
             let column = self.columns[place];
             let said = value as f64 / self.factors[place];
             let units = [("*1", 1.0), ("*1000", 1e3), ("*1024", 1024.0)];
@@ -322,19 +322,19 @@ impl Largest<'_> {
                  '{list}.{usual}={column}{by}'"
             )
         };
-        let mut doubts = Vec::new();
+        let mut warnings = Vec::new();
         if self.cpu_milli > 0 && !cpus.contains(&self.cpu_milli) {
             let shown = format!("{} cpus", self.cpu_milli as f64 / 1e3);
-            doubts.push(doubt(0, shown, "cpu_milli", (self.cpu_milli, &cpus)));
+            warnings.push(warning(0, shown, "cpu_milli", (self.cpu_milli, &cpus)));
         }
         let is_little = is_doubtful(self.sums.0, self.sums.1);
         if self.memory_mib > 0 && (is_little || !memory.contains(&self.memory_mib)) {
             let shown = format!("{} MiB of memory", self.memory_mib);
             // Single tasks may request little memory, but not all of them.
             let usually = if is_little { 1_024..memory.end } else { memory };
-            doubts.push(doubt(1, shown, "memory_mib", (self.memory_mib, &usually)));
+            warnings.push(warning(1, shown, "memory_mib", (self.memory_mib, &usually)));
         }
-        doubts
+        warnings
     }
 }
 
@@ -381,19 +381,19 @@ mod tests {
             factors: [1.0, 1.0],
             columns: ["Cores", "RAM"],
         };
-        let doubts = largest(List::Nodes, 64, 262_144).doubts();
-        assert!(doubts[0].contains("0.064 cpus"), "{doubts:?}");
+        let warnings = largest(List::Nodes, 64, 262_144).warnings();
+        assert!(warnings[0].contains("0.064 cpus"), "{warnings:?}");
         assert!(
-            doubts[0].contains("'nodes.cpu_milli=Cores*1000'"),
-            "{doubts:?}"
+            warnings[0].contains("'nodes.cpu_milli=Cores*1000'"),
+            "{warnings:?}"
         );
-        let doubts = largest(List::Nodes, 64_000, 1 << 38).doubts();
-        assert!(doubts[0].contains("RAM/1048576"), "{doubts:?}");
-        assert!(largest(List::Tasks, 500, 64).doubts().is_empty());
-        let doubts = largest(List::Tasks, 48_000, 384).doubts();
+        let warnings = largest(List::Nodes, 64_000, 1 << 38).warnings();
+        assert!(warnings[0].contains("RAM/1048576"), "{warnings:?}");
+        assert!(largest(List::Tasks, 500, 64).warnings().is_empty());
+        let warnings = largest(List::Tasks, 48_000, 384).warnings();
         assert!(
-            doubts[0].contains("'tasks.memory_mib=RAM*1024'"),
-            "{doubts:?}"
+            warnings[0].contains("'tasks.memory_mib=RAM*1024'"),
+            "{warnings:?}"
         );
     }
 }

@@ -1,5 +1,5 @@
-//! Splits a text into a header and rows of cells. The cells may be separated by a character, or
-//! aligned by spaces; titles and rules around them are dropped.
+//! Splits a file into a header and rows of cells. The cells may be separated by a character, or
+//! aligned by spaces; titles and horizontal rules around them are dropped.
 
 use super::text::{ListText, check_count};
 use crate::PlanError;
@@ -10,7 +10,7 @@ use std::ops::Range;
 /// The header is one of this many first lines that are not blank.
 const HEAD_LINES: usize = 30;
 
-/// The longest line, and the part of a text in which the header is searched.
+/// The longest line, and the part of a file in which the header is searched.
 const LINE_BYTES_MAX: usize = 1 << 20;
 
 /// How many of the required columns a line names.
@@ -27,15 +27,15 @@ pub(super) enum Separator {
 /// A row, and the number of its first line.
 #[derive(Debug)]
 pub struct Row {
-    /// Counted from 1.
+    /// The line number, counted from 1.
     pub line: usize,
-    /// Trimmed. There may be fewer cells than columns.
+    /// The trimmed cells. There may be fewer cells than columns.
     pub cells: StringRecord,
     /// The machine accepts no tasks, or the task has ended.
     pub(super) is_out: bool,
 }
 
-/// A table of texts.
+/// A table of strings.
 #[derive(Debug)]
 pub struct Grid {
     /// The names of the columns.
@@ -48,7 +48,7 @@ pub struct Grid {
 }
 
 impl Grid {
-    /// The best score of the first lines of a text.
+    /// The best score among the first lines of a file.
     pub fn score(text: &str, score: Score<'_>) -> usize {
         header(text, score).map_or(0, |(score, ..)| score)
     }
@@ -62,7 +62,8 @@ impl Grid {
         if let Some(index) = lines.position(|line| line.len() > LINE_BYTES_MAX) {
             return Err(list.wrong(index + 1, "it is over the limit of 1 MiB for a line"));
         }
-        let checked = check_count(list.text.lines().count().saturating_sub(1), "lines");
+        let checked = check_count(list.text.lines().count().saturating_sub(1), "lines")
+            .map_err(|error| error.to_string());
         checked.map_err(|why| PlanError::Mismatch(format!("{}: {why}", list.name)))?;
         let found = header(list.text, score);
         let (_, separator, head) = found.ok_or_else(|| list.wrong(1, "it is empty"))?;
@@ -114,7 +115,7 @@ fn surplus(separator: Separator, cells: usize, columns: usize) -> String {
     )
 }
 
-/// Finds the header by trying each separator. Excel's line `sep=;` needs no more than a title does.
+/// Finds the header by trying each separator. Excel's line `sep=;` is skipped like a title.
 fn header(text: &str, score: Score<'_>) -> Option<(usize, Separator, Row)> {
     let end = (0..=LINE_BYTES_MAX.min(text.len())).rfind(|end| text.is_char_boundary(*end));
     let signs = b"|\t;,".map(Separator::Sign);
@@ -152,7 +153,7 @@ fn header(text: &str, score: Score<'_>) -> Option<(usize, Separator, Row)> {
     best.map(|((score, .., separator), row)| (score, separator, row))
 }
 
-/// The rows of a text, without blank lines and rules. `names` is the line of the header, if known.
+/// The rows of a file, without blank lines and rules. `names` is the line of the header, if known.
 fn split<'a>(
     text: &'a str,
     separator: Separator,
@@ -201,7 +202,7 @@ fn line_of(text: &str, at: &csv::Position) -> usize {
     at.line() as usize + breaks.filter(|byte| **byte == b'\n').count()
 }
 
-/// The texts between at least `gap` spaces, each with its position in characters.
+/// The strings between at least `gap` spaces, each with its position in characters.
 fn pieces(line: &str, gap: usize) -> Vec<(Range<usize>, String)> {
     let mut pieces: Vec<(Range<usize>, String)> = Vec::new();
     let letters = line.chars().enumerate();
@@ -244,7 +245,7 @@ fn aligned(line: &str, gap: usize, columns: &[Range<usize>]) -> StringRecord {
                 name.start.saturating_sub(span.end) < span.start - columns[after - 1].end
             });
         let column = after - usize::from(!is_nearer && !is_over(after));
-        // Only a sentence in the last column may go on with a number.
+        // Only a sentence in the last column may continue with a number.
         let is_sentence =
             column + 1 == columns.len() && cells[column].contains(char::is_alphabetic);
         let is_second = !cells[column].is_empty() && text.starts_with(char::is_numeric);

@@ -33,7 +33,7 @@ const MACHINE_COLUMNS: [(&str, Kept); 11] = [
     ("price", Kept::Optional),
 ];
 
-/// A line of machines that exist can stand for several, and a type can have a most that is sold.
+/// The columns of machines, plus one: the count for existing machines, or the maximum for a type.
 const NODE_COLUMNS: [(&str, Kept); 12] = machine_columns_and("count");
 const TYPE_COLUMNS: [(&str, Kept); 12] = machine_columns_and("max");
 
@@ -125,7 +125,7 @@ pub fn read_texts(
     assert!(nodes.is_none() || given.snapshot.running.is_empty());
     let mut models = ModelNames(std::mem::take(&mut given.snapshot.models));
     let mut tables = Vec::new();
-    let known = given.doubts.len();
+    let known = given.warnings.len();
     if let Some(nodes) = nodes {
         let table = Table::read(nodes, &NODE_COLUMNS, mapping, List::Nodes)?;
         let machines = table.machines(&mut models)?;
@@ -136,8 +136,8 @@ pub fn read_texts(
         let capacity = machines.iter().map(|machine| &machine.capacity);
         given.notes.extend(table.note());
         given
-            .doubts
-            .extend(table.doubts(capacity.map(|has| (has.cpu_milli, has.memory_mib))));
+            .warnings
+            .extend(table.warnings(capacity.map(|has| (has.cpu_milli, has.memory_mib))));
         given.snapshot.machines.extend(machines);
         given
             .snapshot
@@ -159,11 +159,11 @@ pub fn read_texts(
         let shapes = read.iter().map(|task| &task.task.shape);
         let sizes = shapes.map(|shape| (shape.cpu_milli, shape.memory_mib));
         given.notes.extend(table.note());
-        given.doubts.extend(table.doubts(sizes));
+        given.warnings.extend(table.warnings(sizes));
         let (placed, arrivals): (Vec<_>, Vec<_>) =
             read.into_iter().partition(|task| !task.agent.is_empty());
         given
-            .doubts
+            .warnings
             .extend(running::repeated(&table, &placed, &arrivals));
         given
             .arrivals
@@ -172,7 +172,7 @@ pub fn read_texts(
             let running = running::placed(&given.snapshot, &table, &placed);
             given.snapshot.running = running.map_err(|error| explained(error, &given))?;
         } else if let Some(first) = placed.first() {
-            let text = "another input says what runs: list only tasks that are to come here";
+            let text = "another input lists the running tasks: list only arriving tasks here";
             return Err(table.wrong_at(first.line, text.to_owned()));
         }
         tables.push(table);
@@ -181,7 +181,7 @@ pub fn read_texts(
     }
     check_used(mapping, &tables)?;
     given.snapshot.models = models.0;
-    given.notes.extend(given.doubts[known..].iter().cloned());
+    given.notes.extend(given.warnings[known..].iter().cloned());
     Ok(given)
 }
 
@@ -209,7 +209,7 @@ fn explained(error: PlanError, given: &Given) -> PlanError {
     else {
         return error;
     };
-    let notes = given.notes.iter().chain(&given.doubts);
+    let notes = given.notes.iter().chain(&given.warnings);
     notes.for_each(|note| problem += &format!("\n  {note}"));
     PlanError::Line {
         path,
@@ -306,7 +306,7 @@ impl Table {
                 gpus: self.amount(row, 3, GPUS_MAX as i64)? as usize,
                 model: self.read_cell(row, 4, |text| match text {
                     "" => Ok(Models::default()),
-                    model => models.bit(model),
+                    model => models.bit(model).map_err(|error| error.to_string()),
                 })?,
                 disk_mib: self.amount(row, 5, AMOUNT_MAX)?,
                 ports: self.amount(row, 6, AMOUNT_MAX)?,
@@ -321,14 +321,18 @@ impl Table {
             let machine = Machine {
                 name,
                 reserved: self.read_cell(row, 8, |text| {
-                    cells::reservations(texts::parse_resources(text)?, &capacity)
+                    texts::parse_resources(text)
+                        .and_then(|by_role| cells::reservations(by_role, &capacity))
+                        .map_err(|error| error.to_string())
                 })?,
                 capacity,
                 attributes,
                 hostname: self.text(row, 9).to_owned(),
                 price_milli: self.read_cell(row, 10, |text| match text {
                     "" => Ok(None),
-                    price => cells::price(&self.plain(cells::without_currency(price))?).map(Some),
+                    price => cells::price(&self.plain(cells::without_currency(price))?)
+                        .map(Some)
+                        .map_err(|error| error.to_string()),
                 })?,
                 closed: row.is_out,
             };
@@ -356,7 +360,7 @@ impl Table {
             _ => Ok(self.amount(row, column, ITEMS_MAX as i64)? as usize),
         };
         let counts: Vec<usize> = self.rows.iter().map(count).collect::<Result<_, _>>()?;
-        let checked = check_count(counts.iter().sum(), what);
+        let checked = check_count(counts.iter().sum(), what).map_err(|error| error.to_string());
         checked.map_err(|why| PlanError::Mismatch(format!("{}: {why}", self.path)))?;
         Ok(counts)
     }
@@ -381,7 +385,7 @@ impl Table {
                 shape: self.shape(row, models)?,
                 role: self.read_cell(row, 8, |text| match text {
                     "" => Ok(Arc::default()),
-                    role => texts::role(role),
+                    role => texts::role(role).map_err(|error| error.to_string()),
                 })?,
                 application,
                 cost: self.amount(row, 11, AMOUNT_MAX)?,
@@ -420,7 +424,9 @@ impl Table {
                 "" => WHOLE_GPU_MILLI,
                 _ => self.amount(row, 4, i64::from(WHOLE_GPU_MILLI))? as i32,
             };
-            shape.models = self.read_cell(row, 5, |text| models.bits(text))?;
+            shape.models = self.read_cell(row, 5, |text| {
+                models.bits(text).map_err(|error| error.to_string())
+            })?;
         }
         Ok(shape)
     }

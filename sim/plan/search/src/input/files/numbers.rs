@@ -3,7 +3,7 @@
 use super::grid::Separator::{self, Sign};
 use std::borrow::Cow;
 
-/// Converts a number to the form with a decimal point and without separators of thousands. A text
+/// Converts a number to the form with a decimal point and without thousands separators. A string
 /// that is not a number remains unchanged. `columns` separates the columns of the list.
 ///
 /// # Errors

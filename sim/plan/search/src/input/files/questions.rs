@@ -1,5 +1,5 @@
-//! Decides which column has an amount, and in which unit. Where the list does not settle it, the
-//! user gets a question instead of an answer that may be wrong.
+//! Decides which column contains an amount, and in which unit. If the list is ambiguous, the user
+//! gets a question instead of a result that may be wrong.
 
 use super::columns::{self, List, Mapping, plain};
 use super::grid::Row;
@@ -232,7 +232,7 @@ impl Table {
             self.rows.len() > 2 && numbers.all(|(number, line)| number == f64::from(line))
         };
         let is_doubtful = |(place, name): &(usize, &str)| match self.count_column {
-            // Ids go up, also if lines were deleted.
+            // A column of IDs is ascending, even if lines were deleted.
             Some(count) => {
                 let goes_up = || self.numbers(count).is_sorted_by(|one, next| one < next);
                 count == *place && plain(name) == "number" && self.rows.len() > 1 && goes_up()

@@ -55,7 +55,7 @@ pub(super) fn placed(
     for Listed { task, agent, line } in listed {
         let Some(machine) = places.get(agent.as_str()) else {
             let problem = format!(
-                "'{}' runs on '{agent}', which is no machine of --nodes",
+                "'{}' runs on '{agent}', which is not a machine of --nodes",
                 task.name
             );
             return Err(table.wrong_at(*line, problem));

@@ -65,7 +65,7 @@ fn word(cell: &str) -> String {
 /// How the cells of a column are read.
 type Reader = fn(&str) -> Standing;
 
-fn of_word(word: &str, (is_in, is_out): (&str, &str)) -> Standing {
+fn of_word(word: &str, is_in: &str, is_out: &str) -> Standing {
     match word {
         word if word.is_empty() || among(word, is_in) => Standing::In,
         word if among(word.trim_end_matches(['*', '~', '+']), is_out) => Standing::Out,
@@ -75,17 +75,18 @@ fn of_word(word: &str, (is_in, is_out): (&str, &str)) -> Standing {
 
 fn of_machine(cell: &str) -> Standing {
     let words = cell.trim_start_matches("VM ").split([',', ';', '+', '|']);
-    let all = words.map(|part| of_word(&word(part), (OPEN, CLOSED)));
+    let all = words.map(|part| of_word(&word(part), OPEN, CLOSED));
     all.max().unwrap_or(Standing::In)
 }
 
 fn of_task(cell: &str) -> Standing {
     // Slurm writes `CANCELLED by 1000`, and Mesos `TASK_FAILED`.
     let word = word(cell.split(" by ").next().unwrap_or_default());
-    of_word(word.trim_start_matches("task"), (LIVE, ENDED))
+    of_word(word.trim_start_matches("task"), LIVE, ENDED)
 }
 
-/// Tasks of a list have no tolerations, so only a taint that is a mere preference leaves room.
+/// Tasks in a list have no tolerations, so any taint other than a mere preference closes the
+/// machine.
 fn of_taints(cell: &str) -> Standing {
     let word = word(cell);
     let binding = word.replace("prefernoschedule", "");
@@ -93,18 +94,18 @@ fn of_taints(cell: &str) -> Standing {
         return Standing::Out;
     }
     if binding == word {
-        of_word(&word, (NO, ""))
+        of_word(&word, NO, "")
     } else {
         Standing::In
     }
 }
 
 fn of_active(cell: &str) -> Standing {
-    // People tick only the active ones, or only write where it is not.
+    // An empty cell is ambiguous: people tick only the active rows, or mark only the inactive ones.
     if cell.is_empty() {
         Standing::Unclear
     } else {
-        of_word(&word(cell), (YES, NO))
+        of_word(&word(cell), YES, NO)
     }
 }
 
@@ -123,10 +124,10 @@ fn reader(list: List, name: &str) -> Option<Reader> {
         List::Tasks | List::Types => None,
         List::Nodes if ends(STATUS_COLUMNS) => Some(of_machine),
         List::Nodes if ends("taints taint") => Some(of_taints),
-        List::Nodes if is(OUT_IF_YES) => Some(|cell| of_word(&word(cell), (NO, YES))),
+        List::Nodes if is(OUT_IF_YES) => Some(|cell| of_word(&word(cell), NO, YES)),
         List::Nodes if is(OUT_IF_NO) => Some(of_active),
         List::Nodes if among(mode, "maintenance quarantine") => {
-            Some(|cell| of_word(&word(cell), (NO, "")))
+            Some(|cell| of_word(&word(cell), NO, ""))
         }
         List::Nodes => None,
     }
@@ -159,7 +160,7 @@ impl Table {
             let is_telling = cells.iter().any(|cell| among(&word(cell), TELLING));
             let by_cells = reader(self.list, "status").filter(|_| is_telling);
             let read = reader(self.list, &plain(name)).or(by_cells)?;
-            // A word that all lines have tells none of them apart.
+            // A word that appears in every line does not distinguish any of them.
             let is_uniform = self.rows.len() > 1 && cells.len() == 1;
             let is_mute = is_uniform && cells.iter().all(|cell| read(cell) == Standing::Unclear);
             (!is_mute).then_some(read)
@@ -191,7 +192,7 @@ impl Table {
         for (place, read) in self.readers(header, named) {
             let mut unclear = self.cells(place);
             unclear.retain(|cell| read(cell) == Standing::Unclear);
-            // The user who lists one word of a column has seen the others.
+            // A user who lists one word of a column is assumed to have checked the others.
             let is_answered = named.is_some() || unclear.iter().any(|cell| is_listed(cell));
             if !unclear.is_empty() && !is_answered {
                 return Err(self.ask_status(&header[place], &unclear));
@@ -241,7 +242,7 @@ impl Table {
         };
         let what = match self.list {
             List::Tasks => "left out as ended",
-            _ => "without room for more tasks",
+            _ => "closed to new tasks",
         };
         let name = self.text(first, 0);
         let list = self.list.name();

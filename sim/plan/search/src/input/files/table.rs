@@ -9,7 +9,7 @@ use crate::cluster::Constraint;
 use crate::input::size::{mib_in, milli_in, split_unit};
 use std::borrow::Cow;
 
-/// Stands in a list for a workbook's cell whose value is unknown.
+/// The placeholder for a workbook cell whose value is unknown.
 pub const UNCALCULATED: &str = "(a formula without a saved result)";
 
 /// Whether a file may lack a column.
@@ -106,7 +106,7 @@ impl Table {
         table.passed_over = table.unread(&header);
         table.check_cells(&header)?;
         if table.has_decimal_commas() {
-            // Then `1.024` may be 1024, as in lists with semicolons.
+            // With decimal commas, `1.024` may mean 1024, as in lists with semicolons.
             table.separator = Separator::Sign(b';');
         }
         Ok(table)
@@ -125,7 +125,7 @@ impl Table {
         columns.any(|at| self.rows.iter().any(|row| is_decimal(self.text(row, at))))
     }
 
-    /// Refuses cells that could be read, but perhaps not as they are meant.
+    /// Rejects cells that can be parsed, but are ambiguous.
     fn check_cells(&self, header: &csv::StringRecord) -> Result<(), PlanError> {
         for row in &self.rows {
             let mut cells = row.cells.iter().zip(header).enumerate();
@@ -308,7 +308,7 @@ impl Table {
     }
 
     /// Notes on what may make an answer wrong: ignored columns and unrealistic sizes.
-    pub(super) fn doubts(&self, sizes: impl Iterator<Item = (i64, i64)>) -> Vec<String> {
+    pub(super) fn warnings(&self, sizes: impl Iterator<Item = (i64, i64)>) -> Vec<String> {
         let mut most = (0, 0);
         let mut sums = (0_i64, 0_i64);
         for (cpu_milli, memory_mib) in sizes {
@@ -337,7 +337,7 @@ impl Table {
             .chain(self.skipped_note())
             .chain(self.marked())
             .chain(self.count())
-            .chain(largest.doubts());
+            .chain(largest.warnings());
         notes.map(|note| format!("{}: {note}", self.path)).collect()
     }
 

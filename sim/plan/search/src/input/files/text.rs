@@ -1,5 +1,6 @@
 //! Reads files, within limits.
 
+use crate::InvalidValue;
 use crate::PlanError;
 use std::fs::File;
 use std::io::Read;
@@ -103,7 +104,7 @@ pub fn decode(name: &str, mut bytes: Vec<u8>) -> Result<String, PlanError> {
             String::from_utf8(bytes).ok()
         }
     };
-    let why = "this is no UTF-8: save it as 'CSV UTF-8', or convert it with iconv";
+    let why = "this is not UTF-8: save it as 'CSV UTF-8', or convert it with iconv";
     let text = text.ok_or_else(|| PlanError::Mismatch(format!("{name}: {why}")))?;
     // Excel's "CSV (Macintosh)" ends lines with a carriage return alone.
     Ok(if text.contains('\n') || !text.contains('\r') {
@@ -117,16 +118,21 @@ pub fn decode(name: &str, mut bytes: Vec<u8>) -> Result<String, PlanError> {
 ///
 /// # Errors
 /// If they are over the limit, or this process may not have the memory for them.
-pub fn check_count(count: usize, what: &str) -> Result<(), String> {
+pub fn check_count(count: usize, what: &str) -> Result<(), InvalidValue> {
     if count > ITEMS_MAX {
-        return Err(format!("{count} {what} are over the limit of {ITEMS_MAX}"));
+        return Err(InvalidValue::TooManyItems {
+            count,
+            what: what.to_owned(),
+            max: ITEMS_MAX,
+        });
     }
     // An allocation that fails later would abort the process. This memory is never touched.
     let mut probe: Vec<u8> = Vec::new();
     let reserved = probe.try_reserve_exact(count * ITEM_BYTES);
     std::hint::black_box(&probe);
-    reserved.map_err(|_| {
-        let needed = (count * ITEM_BYTES) >> 20;
-        format!("{count} {what} need about {needed} MiB, which is over this process' memory limit")
+    reserved.map_err(|_| InvalidValue::OutOfMemory {
+        count,
+        what: what.to_owned(),
+        mib: (count * ITEM_BYTES) >> 20,
     })
 }

@@ -10,7 +10,7 @@ use tepui_core::placement::{Amounts, Free, Shape};
 /// The most tasks that look for a place in [`place_all`]. With more, it rarely succeeds.
 const WITHOUT_MAX: usize = 60;
 
-/// How often tasks may be pushed aside in all, for each step of patience.
+/// How often tasks may be displaced in total, as a multiple of the stall limit.
 const TURNS_MAX: usize = 7;
 
 /// The most tasks that one task pushes aside in [`place_all`].
@@ -41,14 +41,14 @@ impl Piece {
     }
 }
 
-/// Finds a place for all pieces, and moves at most `moves` running ones. The search ends with the
-/// budget, or after `patience` turns in which no more pieces found a place. The placer must have
-/// all pieces that have a place. Returns whether it succeeded. If not, the pieces and the placer
-/// get the best places that were found.
+/// Places all pieces, and moves at most `moves` running ones. The search stops when the budget is
+/// exhausted, or after `stall_limit` turns in which no more pieces were placed. The placer must
+/// contain all placed pieces. Returns whether it succeeded. If not, the pieces and the placer get
+/// the best placement that was found.
 pub fn place_all(
     placer: &mut Placer<'_>,
     pieces: &mut [Piece],
-    (moves, patience): (usize, usize),
+    (moves, stall_limit): (usize, usize),
     budget: &Budget,
 ) -> bool {
     let without = (0..pieces.len()).filter(|piece| pieces[*piece].at.is_none());
@@ -73,7 +73,7 @@ pub fn place_all(
     crowd.loose.fill(true);
     crowd.home = pieces.iter().map(|piece| place(piece.home)).collect();
     crowd.moves = moves;
-    let found = crowd.take_turns(without, patience, budget);
+    let found = crowd.take_turns(without, stall_limit, budget);
     for step in crowd.steps() {
         let piece = &mut pieces[step.task];
         let to = step.to.map(|(place, devices)| Placement { place, devices });
@@ -84,7 +84,7 @@ pub fn place_all(
     found
 }
 
-/// A search for the cheapest sets of tasks whose room is enough for another one.
+/// A search for the cheapest sets of tasks that free enough capacity for another task.
 struct Ways<'a> {
     crowd: &'a Crowd,
     shape: &'a Shape,
@@ -101,17 +101,17 @@ impl Crowd {
     /// Places waiting tasks, the largest first. Those that they push aside wait then. A kind that
     /// had no place before is pushed less readily (Nagata and Bräysy, "A powerful route
     /// minimization heuristic for the vehicle routing problem with time windows", 2009).
-    fn take_turns(&mut self, mut waiting: Vec<usize>, patience: usize, budget: &Budget) -> bool {
+    fn take_turns(&mut self, mut waiting: Vec<usize>, stall_limit: usize, budget: &Budget) -> bool {
         let mut fewest = waiting.len();
         let mut best = 0;
         let mut last_success = 0;
-        for turn in 0..TURNS_MAX * patience {
+        for turn in 0..TURNS_MAX * stall_limit {
             waiting.sort_by_key(|task| Reverse(self.kind(*task).size));
             waiting = self.settle_each(&waiting, 0, budget);
             if waiting.len() < fewest {
                 (fewest, best, last_success) = (waiting.len(), self.steps.len(), turn);
             }
-            if waiting.is_empty() || turn - last_success > patience {
+            if waiting.is_empty() || turn - last_success > stall_limit {
                 break;
             }
             let task = waiting.remove(0);
@@ -165,8 +165,10 @@ impl Crowd {
         let mut loose = Vec::new();
         let open = (0..self.free.len()).filter(|one| self.open[*one]);
         open.for_each(|machine| ways.on(machine, task, &mut loose));
-        let is_granted = budget.spend(ways.steps);
-        let found = ways.found.into_iter().filter(|_| is_granted);
+        if !budget.spend(ways.steps) {
+            return Vec::new();
+        }
+        let found = ways.found.into_iter();
         found.map(|(_, machine, aside)| (machine, aside)).collect()
     }
 }

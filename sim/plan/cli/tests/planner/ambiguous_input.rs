@@ -1,4 +1,5 @@
-//! Input that cannot carry an answer gets a question, and never a confident wrong number.
+//! Tests that ambiguous input is rejected with a question, and never yields a confident wrong
+//! number.
 
 use crate::lists::file;
 use crate::pages::ask;

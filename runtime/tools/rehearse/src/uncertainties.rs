@@ -1,4 +1,5 @@
-//! What a rehearsal cannot tell. If all runs go well, any of this turns "Fits" into "Cannot tell".
+//! What a rehearsal cannot determine. Even if all runs pass, any such uncertainty turns "Fits" into
+//! "Cannot tell".
 
 use crate::change::Change;
 use crate::cluster::{Cluster, Service};
@@ -13,17 +14,17 @@ use tepui_services::App;
 use tepui_services::placement::Reliability;
 use tepui_workload::DiskKind;
 
-/// Whether a secret that an export does not list does not exist.
+/// Whether the export lists all secrets, so that an unlisted secret does not exist.
 pub fn lists_all_secrets(export: &Export) -> bool {
     !export.gaps.contains(&Gap::HiddenSecrets) && !export.gaps.contains(&Gap::Described)
 }
 
-/// Sentences about what matters for the change, and is not known. `runs` were made.
+/// One sentence for each unknown that affects the change. `runs` is the number of runs so far.
 pub fn find(cluster: &Cluster, change: &Change, runs: usize) -> Vec<String> {
-    let mut doubts = Vec::new();
+    let mut uncertainties = Vec::new();
     let losses = change.losses.len();
     if losses > runs {
-        doubts.push(format!(
+        uncertainties.push(format!(
             "Only the {runs} of {losses} losses with the most tasks were tried (--runs)."
         ));
     }
@@ -44,36 +45,44 @@ pub fn find(cluster: &Cluster, change: &Change, runs: usize) -> Vec<String> {
     }
     for away in frameworks.iter().filter(|one| !one.is_connected) {
         let name = &away.info.name;
-        doubts.push(format!(
+        uncertainties.push(format!(
             "The scheduler {name} is not connected, and starts nothing."
         ));
     }
     for gap in &cluster.export.gaps {
         match gap {
             Gap::HiddenQuota(role) if roles.iter().any(|own| role.covers(own)) => {
-                doubts.push(gap.to_string());
+                uncertainties.push(gap.to_string());
             }
             Gap::HiddenDeployment(id) if change.orders.after.contains_key(id.as_str()) => {
-                doubts.push(gap.to_string());
+                uncertainties.push(gap.to_string());
             }
-            Gap::HiddenApps => doubts.extend(after().filter_map(|app| new_port(cluster, app))),
-            Gap::Described => doubts.extend(after().filter_map(|app| of_old_copy(cluster, app))),
+            Gap::HiddenApps => {
+                uncertainties.extend(after().filter_map(|app| new_port(cluster, app)))
+            }
+            Gap::Described => {
+                uncertainties.extend(after().filter_map(|app| of_old_copy(cluster, app)))
+            }
             Gap::HiddenQuota(_) | Gap::HiddenDeployment(_) | Gap::HiddenJobs => {}
             Gap::HiddenSecrets | Gap::SchedulerSettings(_) | Gap::NotRecorded(_) => {}
         }
     }
     let is_removed = |machine: usize| seeds().any(|seed| change.removes(machine, seed));
-    doubts.extend(unknown_apps(cluster, &is_removed));
-    doubts.extend(job_after_upgrade(cluster, change));
-    doubts.extend(unlisted_secrets(cluster, change));
-    doubts.extend(unused_network(cluster, change));
-    doubts.extend(rivals::doubt(cluster, change, &Vec::from_iter(seeds())));
+    uncertainties.extend(unknown_apps(cluster, &is_removed));
+    uncertainties.extend(job_after_upgrade(cluster, change));
+    uncertainties.extend(unlisted_secrets(cluster, change));
+    uncertainties.extend(unused_network(cluster, change));
+    uncertainties.extend(rivals::uncertainty(
+        cluster,
+        change,
+        &Vec::from_iter(seeds()),
+    ));
     for service in concerned {
-        doubts.extend(failing(change, service));
-        doubts.extend(awaited_host(cluster, service));
-        doubts.extend(lost_canary(cluster, service, &is_removed));
+        uncertainties.extend(failing(change, service));
+        uncertainties.extend(awaited_host(cluster, service));
+        uncertainties.extend(lost_canary(cluster, service, &is_removed));
     }
-    doubts
+    uncertainties
 }
 
 /// Apps that lose an instance, but are not simulated.
@@ -99,13 +108,14 @@ fn unknown_apps(cluster: &Cluster, is_removed: &dyn Fn(usize) -> bool) -> Option
         .then(|| "Apps that you may not see can lose instances, and are not simulated.".into())
 }
 
-/// `tepui run` posts the job when the apps are done. Here it could find room in between.
+/// `tepui run` posts the job after the apps are deployed, but a rehearsal could place it during the
+/// deployment.
 fn job_after_upgrade(cluster: &Cluster, change: &Change) -> Option<String> {
     change.orders.job.as_ref()?;
     let mut versions = change.orders.new_versions.iter();
     let id = versions.find(|id| cluster.serving(id) > 0)?;
     Some(format!(
-        "The job was tried during the upgrade of {id}, not after it: rehearse it afterwards."
+        "The job was tried during the rolling update of {id}, not after it: rehearse it afterwards."
     ))
 }
 
@@ -114,13 +124,13 @@ fn failing(change: &Change, service: &Service) -> Option<String> {
     let id = service.app().id.as_str();
     let is_shrunk = |app: &App| app.instances <= service.serving && !change.removes_hosts();
     if service.serving == 0 && !change.orders.after.contains_key(id) && !change.starts_first {
-        // It has nothing to lose, and no drain waits for its replacements.
+        // The app has no instance to lose, and no drain waits for its replacements.
         return None;
     }
     let is_restarted = change.orders.restart.iter().any(|other| other == id);
     let starts_none = change.orders.after.get(id).is_some_and(is_shrunk) && !is_restarted;
     let starts_current = !change.orders.new_versions.contains(id) && !starts_none;
-    // Failed checks do not count during the grace period, so only the time shows them.
+    // Failed checks do not count during the grace period, so only the elapsed time reveals them.
     let is_late = service.starting_for > change.programs.healthy_after[1];
     // The runs have simulated a version of which all tasks fail.
     let is_unknown = service.reliability.contains(&Reliability::Mixed)
@@ -146,7 +156,7 @@ fn awaited_host(cluster: &Cluster, service: &Service) -> Option<String> {
     Some(Uncertainty::UnresponsiveHost(name(service), task.agent.hostname.clone()).to_string())
 }
 
-/// The runs count instances, and do not ask whether the upgrade can still be promoted.
+/// The runs count instances, but do not check whether the canaries can still be promoted.
 fn lost_canary(
     cluster: &Cluster,
     service: &Service,
@@ -164,8 +174,8 @@ fn unused_network(cluster: &Cluster, change: &Change) -> Option<String> {
     let mut networks = UsedNetworks::default();
     networks.add(cluster.services.as_ref()?);
     let mut apps = change.orders.after.values().filter(|app| app.instances > 0);
-    let doubt = apps.find_map(|app| networks.uncertainty(app))?;
-    Some(doubt.to_string())
+    let uncertainty = apps.find_map(|app| networks.uncertainty(app))?;
+    Some(uncertainty.to_string())
 }
 
 /// The scheduler refuses a service port that a hidden app has.
@@ -174,7 +184,8 @@ fn new_port(cluster: &Cluster, app: &App) -> Option<String> {
     let current = cluster.apps.get(app.id.as_str());
     let is_known =
         |port: &u16| current.is_some_and(|one| one.app().service_ports().any(|p| p == *port));
-    // The scheduler has chosen those within its range itself, unless a file names one.
+    // Ports within the scheduler's range were assigned automatically, unless the file specifies
+    // them.
     let is_named = |port: &u16| *port != 0 && !apps.config.service_ports.contains(port);
     let port = app
         .service_ports()
@@ -197,7 +208,7 @@ fn of_old_copy(cluster: &Cluster, app: &App) -> Option<String> {
         return None;
     };
     Some(format!(
-        "A copy of 0.2.0 lacks {lacks}, which {} can need: save a new one.",
+        "A snapshot from 0.2.0 lacks {lacks}, which {} may need: save a new one.",
         app.id
     ))
 }
@@ -211,7 +222,7 @@ fn unlisted_secrets(cluster: &Cluster, change: &Change) -> Option<String> {
     let mut names = of_apps.chain(of_job);
     let name = names.find(|name| cluster.export.secrets.get(name).is_none())?;
     Some(format!(
-        "The copy does not show whether the secret {name} exists."
+        "The snapshot does not show whether the secret {name} exists."
     ))
 }
 
@@ -219,8 +230,8 @@ fn unlisted_secrets(cluster: &Cluster, change: &Change) -> Option<String> {
 pub fn obstacle(cluster: &Cluster, change: &Change) -> Option<String> {
     if let Some(id) = change.orders.locked.first() {
         return Some(format!(
-            "is refused, because a deployment of {id} is open. Wait for its end, or add --force to \
-             both commands."
+            "is refused, because a deployment of {id} is open. Wait for it to finish, or add \
+             --force to both commands."
         ));
     }
     if let Some(most) = change.orders.exceeds_deployments {

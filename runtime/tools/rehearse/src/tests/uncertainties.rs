@@ -1,4 +1,4 @@
-//! Rehearsals that go well, but cannot tell.
+//! Tests rehearsals whose runs pass, but whose verdict is uncertain.
 
 use super::{Directory, items_at, shop, with_room};
 use serde_json::json;
@@ -36,5 +36,5 @@ fn a_job_is_not_tried_after_an_upgrade() {
     let directory = Directory::with(|_| {});
     let job = json!({ "name": "report", "command": "x", "cpus": 0.1 });
     directory.write("both.json", &json!([shop(0.75), job]));
-    directory.expect("@both.json", 7, &["during the upgrade of /shop"]);
+    directory.expect("@both.json", 7, &["during the rolling update of /shop"]);
 }

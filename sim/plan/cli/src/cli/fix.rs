@@ -1,4 +1,4 @@
-//! What to do when a cluster does not survive a change.
+//! Suggests fixes when a cluster does not survive a change.
 
 use super::outputs::{Outputs, quoted};
 use super::source::{Filling, Source};
@@ -39,25 +39,26 @@ pub(super) type Run<'a> = (&'a Changes, &'a Answer);
 enum Enough {
     /// The cluster survives with them in all simulations.
     Survives,
-    /// All tasks have a place with them, but the simulated master leaves some of them waiting.
+    /// All tasks can be placed with the added machines, but the simulated master leaves some
+    /// waiting.
     HasPlaces,
     No,
 }
 
-/// What helps, and what else is known about the tasks that wait.
-pub(super) struct Mend {
+/// A suggested fix, and details about the waiting tasks.
+pub(super) struct Fix {
     /// Machines to add.
     remedy: Remedy,
     enough: Enough,
     /// The tasks that the change adds, by kind, if nothing is lost.
     grown: Vec<Wanted>,
-    /// Whether there is a place for all tasks, so that no machine is needed.
+    /// Whether all tasks can be placed, so that only the order of offers is the problem.
     is_order: bool,
     /// The order of agents with which the cluster survives, if that is all that it needs.
     order: Option<AgentOrder>,
 }
 
-impl Mend {
+impl Fix {
     /// Finds machines to add, so that the cluster survives all these runs. The worst run is the
     /// first, and those that it survived are the last.
     pub(super) fn find(
@@ -66,7 +67,7 @@ impl Mend {
         runs: &[Run<'_>],
         best_cases: &[BestCase],
         settings: &Settings,
-    ) -> Result<Mend, PlanError> {
+    ) -> Result<Fix, PlanError> {
         simulator
             .budget
             .tell("it does not survive; looking for what helps");
@@ -74,7 +75,7 @@ impl Mend {
         let best = |one: &Run<'_>| best_cases.iter().find(|best| best.lost == one.1.lost);
         let is_short = |one: &Run<'_>| best(one).is_none_or(|best| best.most > 0);
         let short: Vec<Run<'_>> = failed.iter().copied().filter(is_short).collect();
-        let mut mend = Mend {
+        let mut fix = Fix {
             remedy: Remedy::default(),
             enough: Enough::No,
             grown: Vec::new(),
@@ -82,17 +83,17 @@ impl Mend {
             order: None,
         };
         if let Some((worst, _)) = short.first() {
-            (mend.remedy, mend.enough) = buy(simulator, &short, failed, best, settings)?;
+            (fix.remedy, fix.enough) = buy(simulator, &short, failed, best, settings)?;
             if worst.lose.is_empty() {
-                mend.grown = grown(simulator, worst, given)?;
+                fix.grown = grown(simulator, worst, given)?;
             }
         } else if given.platform == Platform::Tepui {
-            mend.order = other_order(simulator, runs, settings)?;
+            fix.order = other_order(simulator, runs, settings)?;
         }
-        Ok(mend)
+        Ok(fix)
     }
 
-    /// Sentences about tasks that no machine helps.
+    /// Sentences about tasks that no additional machine helps.
     pub(super) fn notes(&self) -> impl Iterator<Item = String> {
         self.remedy.left_out.iter().map(|one| {
             let tasks = counted(&one.tasks, "task");
@@ -151,8 +152,8 @@ impl Mend {
     }
 }
 
-/// Finds machines with which the tasks of all losses in `short` have a place, and checks whether
-/// the cluster then survives all that it `failed` to survive.
+/// Finds machines on which the tasks of all losses in `short` can be placed, and checks whether the
+/// cluster then survives all runs in `failed`.
 fn buy<'a>(
     simulator: &Simulator<'_>,
     short: &[Run<'_>],
@@ -199,7 +200,7 @@ fn buy<'a>(
     Ok((remedy, enough))
 }
 
-/// Whether something is proven for all of these runs before the budget ends.
+/// Whether a check succeeds for all of these runs before the budget is exhausted.
 fn all(
     simulator: &Simulator<'_>,
     runs: &[Run<'_>],
@@ -283,8 +284,8 @@ fn enlarge(
     Ok(true)
 }
 
-/// The tasks that the changes add, by kind. This includes tasks that fit on the present machines,
-/// because `plan grow` places tasks there, too.
+/// The tasks that the changes add, by kind. This includes tasks that fit on the existing machines,
+/// because `plan grow` places tasks there too.
 fn grown(
     simulator: &Simulator<'_>,
     changes: &Changes,
