@@ -54,8 +54,7 @@ impl Isolation {
             .options
             .hidden
             .iter()
-            .map(fs::canonicalize)
-            .flatten()
+            .flat_map(fs::canonicalize)
             .collect();
         real.sort();
         real.dedup_by(|inner, outer| inner.starts_with(outer));
