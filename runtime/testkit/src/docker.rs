@@ -1,4 +1,4 @@
-//! A Docker Engine that is apart from the host's own, and can be killed.
+//! A Docker Engine that is separate from the host's own, and can be killed.
 
 use crate::http::{Response, request_head};
 use nix::sys::signal::{Signal, kill};
@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 /// How long an engine may take to start.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A shell script that starts the engine again whenever it ends, until its input ends. Then it
-/// removes all that the engine has left. Its arguments are the engine's directory, the name of its
+/// A shell script that restarts the engine whenever it exits, until the script's input is closed.
+/// Then it cleans up after the engine. Its arguments are the engine's directory, the name of its
 /// cgroup, and more arguments for the engine.
 pub const SCRIPT: &str = r#"
 folder=$1 group=$2; shift 2
@@ -40,7 +40,7 @@ grep "$folder" /proc/mounts | cut -d' ' -f2 | sort -r | xargs -r umount -l
 rm -rf "$folder"
 "#;
 
-/// A running engine. It ends with this value, and also if this process is killed.
+/// A running engine. It stops when this value is dropped or this process is killed.
 #[derive(Debug)]
 pub struct Engine {
     script: Child,
@@ -61,7 +61,7 @@ impl Engine {
             .args(["--mount", "sh", "-c", SCRIPT, "sh"])
             .args([directory.as_os_str(), group.as_os_str()])
             .args(alone.iter().filter(|_| !has_bridge))
-            // Ctrl-C ends this program, but not the script, which removes what the engine has left.
+            // Ctrl-C must stop this program but not the script, which cleans up after the engine.
             .process_group(0)
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
@@ -112,11 +112,12 @@ impl Engine {
         self.ask_within(path, START_TIMEOUT)
     }
 
-    /// Whether it answers at once. An engine that is starting accepts connections, but is silent.
+    /// Whether the engine responds immediately. A starting engine accepts connections, but does not
+    /// respond.
     #[must_use]
     pub fn answers(&self) -> bool {
-        let patience = Duration::from_millis(50);
-        self.ask_within("/version", patience).is_some()
+        let timeout = Duration::from_millis(50);
+        self.ask_within("/version", timeout).is_some()
     }
 
     fn ask_within(&self, path: &str, timeout: Duration) -> Option<Value> {

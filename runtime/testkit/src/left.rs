@@ -44,7 +44,7 @@ pub fn processes_with(text: &str) -> io::Result<Vec<(u32, String)>> {
         let Some(pid) = name.to_str().and_then(|name| name.parse().ok()) else {
             continue;
         };
-        // A process may end meanwhile.
+        // A process may exit at any moment.
         let read = |name: &str| fs::read(entry.path().join(name)).unwrap_or_default();
         let line = read("cmdline");
         let environment = read("environ");

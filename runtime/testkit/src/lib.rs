@@ -32,7 +32,7 @@
 //! use tepui_testkit::cluster::{Cluster, Plan};
 //!
 //! # async fn example(binary: std::path::PathBuf, directory: std::path::PathBuf) {
-//! let patience = Duration::from_secs(60);
+//! let timeout = Duration::from_secs(60);
 //! let mut cluster = Cluster::start_apart(Plan {
 //!     binary, // env!("CARGO_BIN_EXE_tepui") in tests of the runtime
 //!     directory, // work directories, and a log for each node
@@ -44,11 +44,11 @@
 //!     secure: None,
 //! })
 //! .unwrap();
-//! let (old, _) = cluster.wait_for_leader(patience).await.unwrap();
+//! let (old, _) = cluster.wait_for_leader(timeout).await.unwrap();
 //! let around = cluster.around(old);
 //! cluster.network().unwrap().cut(&around).unwrap();
-//! let (new, _) = cluster.wait_for_leader_but(&[old], patience).await.unwrap();
-//! cluster.wait_for_agents(new, patience).await.unwrap();
+//! let (new, _) = cluster.wait_for_leader_but(&[old], timeout).await.unwrap();
+//! cluster.wait_for_agents(new, timeout).await.unwrap();
 //! # }
 //! ```
 

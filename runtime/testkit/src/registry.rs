@@ -22,7 +22,7 @@ pub fn run(program: &str, arguments: &[&str]) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// A running `docker-registry`. It ends with this value.
+/// A running `docker-registry`. It stops when this value is dropped.
 #[derive(Debug)]
 pub struct Registry {
     process: Child,

@@ -44,7 +44,7 @@ pub struct Register {
     role: String,
     /// The last value that was sent.
     sent: u64,
-    /// The last value whose write was answered with 200; 0 if there is none.
+    /// The last value whose write returned 200, or 0 if there is none.
     acknowledged: u64,
     /// Values whose writes failed or were not answered.
     unsure: Vec<u64>,
@@ -145,7 +145,7 @@ impl Register {
 /// How much was written.
 #[derive(Clone, Copy, Debug, Default, serde::Serialize)]
 pub struct Count {
-    /// Writes that were answered with 200.
+    /// Writes that returned 200.
     pub acknowledged: u64,
     /// Writes that were rejected or not answered.
     pub unsure: u64,
@@ -249,7 +249,7 @@ pub struct Written {
 }
 
 impl Written {
-    /// Compares all registers with what the present leader returns.
+    /// Compares all registers with what the current leader returns.
     ///
     /// # Errors
     /// The first wrong value, or why none could be read.

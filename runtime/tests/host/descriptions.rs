@@ -1,5 +1,5 @@
-//! A task has what its description asks for, or it does not run. All effects are observed by the
-//! task itself.
+//! A task either gets what its description requests, or does not run. The task itself observes all
+//! effects.
 
 use super::Host;
 use crate::support::framework::{default_executor, little, task};
@@ -109,13 +109,13 @@ fn tasks_of_a_group_share_directories() {
     });
     framework.launch_group(&groups(), &tasks.collect::<Vec<_>>());
     framework.until("reads", "TASK_FINISHED");
-    // It would hold the offers that the next framework needs.
+    // This framework would hold the offers that the next one needs.
     drop(framework);
     assert!(refused(&host, &shared).contains("only works for nested container"));
 }
 
 #[test]
-fn rights_and_limits_are_those_of_the_description() {
+fn privileges_and_limits_match_the_description() {
     if !is_root() {
         return;
     }
@@ -176,7 +176,7 @@ fn rights_and_limits_are_those_of_the_description() {
         (json!({ "seccomp": {} }), "Missing Seccomp profile name"),
         (
             json!({ "seccomp": { "profile_name": "../x" } }),
-            "is no name of a Seccomp profile",
+            "is not a valid name for a Seccomp profile",
         ),
     ] {
         let why = refused(&host, &linux(info));
@@ -185,7 +185,7 @@ fn rights_and_limits_are_those_of_the_description() {
 }
 
 #[test]
-fn ordinary_tasks_gain_no_rights() {
+fn ordinary_tasks_gain_no_privileges() {
     if !is_root() {
         return;
     }
@@ -201,7 +201,7 @@ fn ordinary_tasks_gain_no_rights() {
     let failed = framework.until("greedy", "TASK_FAILED");
     let why = failed["message"].as_str().unwrap();
     assert!(why.contains("could delay other tasks"), "{why}");
-    // It would hold the offers that the next framework needs.
+    // This framework would hold the offers that the next one needs.
     drop(framework);
     for (info, expected) in [
         (

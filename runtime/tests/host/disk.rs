@@ -69,7 +69,7 @@ fn a_task_that_writes_more_than_it_requested_is_ended() {
         message.starts_with("Disk usage (") && message.ends_with("quota (1MB)"),
         "{message}"
     );
-    // The other one still runs, although it was measured as often.
+    // The other task is still running, although its disk usage was measured just as often.
     framework.call("KILL", json!({ "task_id": { "value": "roomy" } }));
     framework.until("roomy", "TASK_KILLED");
 }
@@ -114,7 +114,7 @@ fn the_quota_of_an_executor_grows_with_its_tasks() {
 }
 
 #[test]
-fn what_former_agents_left_goes_too() {
+fn what_previous_agents_left_is_deleted_too() {
     let mut host = Cluster::start(1, 0);
     let old = host.path("agent/slaves/S0/frameworks/f/executors/e/runs");
     fs::create_dir_all(old.join("c0")).unwrap();
@@ -126,7 +126,7 @@ fn what_former_agents_left_goes_too() {
 }
 
 #[test]
-fn standalone_containers_of_former_agents_can_be_removed_and_go_with_age() {
+fn standalone_containers_of_previous_agents_can_be_removed_and_expire() {
     let mut host = Host::start(&[]);
     let call = |host: &Host, kind: &str, name: &str| {
         let mut part = json!({ "container_id": { "value": name } });
@@ -200,7 +200,7 @@ fn small(host: &mut Host, disk: &Directory) -> Node {
     agent
 }
 
-/// Waits until the master offers the small agent, or does not.
+/// Waits until the small agent is active or inactive, as `wanted` specifies.
 fn until_active(host: &Host, wanted: bool) {
     until("the agent is offered, or is not", || {
         let slaves = http_json(host.master(), "/slaves")?;

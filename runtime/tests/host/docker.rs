@@ -23,8 +23,8 @@ pub fn docker(image: &str) -> Value {
     json!({ "type": "DOCKER", "docker": { "image": image } })
 }
 
-/// The resources of a task may be offered again on their own, so all tasks before the one that
-/// exceeds its `disk` have these.
+/// A finished task's resources may be offered separately. So every task before the one that exceeds
+/// its `disk` uses these same resources.
 fn with_disk() -> Vec<Value> {
     [little(), vec![amount("disk", 2.0)]].concat()
 }
@@ -94,7 +94,7 @@ fn docker_tasks_run_through_the_engine() {
     is_killed_without_the_engine(&mut framework, &engine, &image, &link);
 }
 
-/// Containers of frameworks without checkpointing end with the agent.
+/// Containers of frameworks without checkpointing stop with the agent.
 fn ends_with_the_agent(host: &mut Host, engine: &Engine, image: &str, socket: &str) -> Framework {
     let mut framework = host.framework(false);
     let mut short = task("short", "sleep 1000", &little());
@@ -130,7 +130,8 @@ fn is_killed_without_the_engine(
     engine.wait().unwrap();
 }
 
-/// The image's user has its sandbox and its secrets. Root has little power, and a limit for `disk`.
+/// The image's user can access its sandbox and its secrets. Root has few capabilities, and a `disk`
+/// limit.
 fn is_confined(host: &Host, framework: &mut Framework, image: &str) {
     let line = "cd $MESOS_SANDBOX && touch file /own/file && test $(cat password) = pw && \
                 grep -q 'password tmpfs ro' /proc/mounts";
@@ -159,14 +160,14 @@ fn is_confined(host: &Host, framework: &mut Framework, image: &str) {
         "{failed}"
     );
 
-    // Users of the host reach no sandbox, also when a task's id is used again.
+    // Users of the host cannot access any sandbox, even when a task id is reused.
     until_executor_ends(&host.agents[0], "user");
-    let former = super::sandboxes(&host.path("agent"));
+    let previous = super::sandboxes(&host.path("agent"));
     let mut again = task("user", "touch $MESOS_SANDBOX/file", &little());
     again["command"]["user"] = "nobody".into();
     framework.launch(&[again]);
     framework.until("user", "TASK_FINISHED");
-    for sandbox in former {
+    for sandbox in previous {
         let found = sandbox.ancestors().take(2).flat_map(fs::metadata);
         let mut owners = found.map(|found| (found.uid(), found.mode() & 0o777));
         assert!(owners.any(|owner| owner == (0, 0o700)), "{sandbox:?}");

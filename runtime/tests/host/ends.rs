@@ -1,4 +1,4 @@
-//! Tasks and executors end completely, with all their processes, even if the agent is killed or
+//! Tasks and executors stop completely, with all their processes, even if the agent is killed or
 //! restarted meanwhile.
 
 use super::Host;
@@ -39,8 +39,8 @@ fn launch_one_of_each(framework: &mut Framework) {
     framework.launch(&[custom]);
 }
 
-/// The keeper of the agent with this work directory, if it lives.
-fn keeper(work_dir: &Path) -> Option<u32> {
+/// The watchdog of the agent with this work directory, if it is running.
+fn watchdog(work_dir: &Path) -> Option<u32> {
     let text = fs::read_to_string(work_dir.join("meta/run/keeper")).ok()?;
     let pid = text.split(' ').next()?.parse().ok()?;
     Path::new("/proc")
@@ -69,7 +69,7 @@ fn tasks_that_are_not_checkpointed_end_with_their_agent() {
     let mut framework = host.framework(false);
     launch_one_of_each(&mut framework);
     custom_runs(&host);
-    until("the agent has a keeper", || keeper(&host.path("agent")));
+    until("the agent has a watchdog", || watchdog(&host.path("agent")));
     host.agents[0].kill();
     host.nothing_runs();
 }
@@ -83,14 +83,14 @@ fn tasks_end_when_their_agent_does_not_come_back() {
     let mut framework = host.framework(true);
     launch_one_of_each(&mut framework);
     custom_runs(&host);
-    // A keeper that ends by itself is replaced.
-    let first = until("the agent has a keeper", || keeper(&host.path("agent")));
+    // The agent replaces a watchdog that dies.
+    let first = until("the agent has a watchdog", || watchdog(&host.path("agent")));
     kill(first);
-    until("another keeper", || {
-        keeper(&host.path("agent")).filter(|pid| *pid != first)
+    until("another watchdog", || {
+        watchdog(&host.path("agent")).filter(|pid| *pid != first)
     });
     host.agents[0].kill();
-    // Tasks must end even without their executors.
+    // Tasks must be stopped even if their executors are gone.
     for (pid, line) in host.processes() {
         if line.contains("command-executor") {
             kill(pid);
@@ -108,7 +108,7 @@ fn an_agent_that_cannot_start_keeps_no_task_alive() {
     let mut framework = host.framework(true);
     framework.launch(&[task("t", HIDING, &little())]);
     framework.until("t", "TASK_RUNNING");
-    until("the agent has a keeper", || keeper(&host.path("agent")));
+    until("the agent has a watchdog", || watchdog(&host.path("agent")));
     host.agents[0].kill();
     until(
         "every task ended though an agent was started repeatedly",
@@ -128,7 +128,7 @@ fn the_end_of_a_task_is_reported_once_nothing_is_left_of_it() {
     let host = Host::start(&[]);
     for checkpoint in [false, true] {
         let mut framework = host.framework(checkpoint);
-        // Many processes take a while to end.
+        // Killing many processes takes a while.
         let line = "i=0; while [ $i -lt 100 ]; do (setsid sleep 1000 &); i=$((i+1)); done; \
              touch ready; sleep 1000";
         framework.launch(&[task("many", line, &little())]);
@@ -148,7 +148,7 @@ fn the_end_of_a_task_is_reported_once_nothing_is_left_of_it() {
 }
 
 #[test]
-fn containers_that_do_not_start_leave_no_control_groups() {
+fn containers_that_do_not_start_leave_no_cgroups() {
     let groups = Groups::find("mesos");
     if !groups.is_usable() {
         return skip("needs root, and cgroups that it may create");
@@ -159,8 +159,8 @@ fn containers_that_do_not_start_leave_no_control_groups() {
     for checkpoint in [false, true] {
         let mut framework = host.framework(checkpoint);
         let mut broken = task("t", "true", &little());
-        // The fetched file makes a directory with the name of an output file, so that the output
-        // cannot be opened.
+        // The fetch creates a directory with the name of an output file, so that the output cannot
+        // be opened.
         broken["command"]["uris"] = json!([{ "value": file, "output_file": "stdout/x" }]);
         framework.launch(&[broken]);
         framework.until("t", "TASK_FAILED");
@@ -176,7 +176,7 @@ fn containers_that_do_not_start_leave_no_control_groups() {
 /// An agent that was killed leaves the files of its containers to the next one. So a cgroup must
 /// not exist before the file that names it.
 #[test]
-fn every_control_group_is_named_by_a_file() {
+fn every_cgroup_is_recorded_in_a_file() {
     let groups = Groups::find("mesos");
     if !groups.is_usable() {
         return skip("needs root, and cgroups that it may create");
@@ -194,7 +194,7 @@ fn every_control_group_is_named_by_a_file() {
 }
 
 #[test]
-fn the_control_group_of_an_executor_is_removed_with_what_is_left_in_it() {
+fn the_cgroup_of_an_executor_is_removed_with_what_is_left_in_it() {
     if !is_root() {
         return;
     }
@@ -211,7 +211,7 @@ fn the_control_group_of_an_executor_is_removed_with_what_is_left_in_it() {
     let Some(group) = Groups::find("mesos").all().remove(id) else {
         return skip("needs cgroups");
     };
-    // It stands for a task whose start was cancelled, and that has not ended yet.
+    // This process stands in for a task whose start was cancelled, and that has not exited yet.
     let mut left = std::process::Command::new("sleep")
         .arg("300")
         .spawn()

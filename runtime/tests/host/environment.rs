@@ -10,7 +10,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use tepui_check::skip;
 
-/// The names of variables that a shell sets by itself.
+/// The variables that a shell sets automatically.
 const OF_THE_SHELL: [&str; 4] = ["PWD", "OLDPWD", "SHLVL", "_"];
 
 #[test]

@@ -79,7 +79,7 @@ fn a_program_in_a_task_has_the_pipes_of_its_client() {
     );
     assert_eq!(ended.2, "bad\n");
 
-    // Its input and output are not changed.
+    // Input and output pass through unchanged.
     let bytes: Vec<u8> = (0..3_000_000_u32)
         .map(|number| ((number * 7) >> 3) as u8)
         .collect();
@@ -128,7 +128,7 @@ struct Running(Child);
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // It may have ended already.
+        // The process may have exited already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -188,12 +188,12 @@ fn a_program_ends_with_its_client() {
             left.is_empty().then_some(())
         });
     };
-    // The program gets the signal, and may end as it likes.
+    // The program receives the signal, and chooses its own exit code.
     let mut polite = start("trap 'exit 9' INT");
     signal(&polite, Signal::SIGINT);
     assert_eq!(polite.wait().unwrap().code(), Some(9));
     nothing_runs();
-    // A second signal does not wait for it.
+    // After a second signal, the client does not wait for the program.
     let mut stubborn = start("trap '' INT TERM");
     signal(&stubborn, Signal::SIGINT);
     signal(&stubborn, Signal::SIGTERM);
@@ -207,7 +207,7 @@ fn a_program_ends_with_its_client() {
     nothing_runs();
 }
 
-/// A terminal with a user: the test.
+/// A terminal in which the test acts as the user.
 struct Terminal {
     master: File,
     program_end: File,
@@ -321,7 +321,7 @@ fn a_shell_in_a_task_has_the_terminal_of_its_client() {
     assert_eq!(running.0.wait().unwrap().code(), Some(5));
     assert!(terminal.is_usual());
 
-    // It is also restored after a signal.
+    // The terminal's settings are also restored after a signal.
     let mut running = terminal.start(&shell);
     // The shell may print its prompt between what was typed and the output.
     terminal.types("echo rea''dy\n", "ready\r\n");

@@ -42,8 +42,7 @@ fn sandbox(host: &Host, name: &str) -> PathBuf {
     own.unwrap()
 }
 
-/// All tasks with images have the same user on the host, and so have the programs that fetch their
-/// files.
+/// All tasks with images run as the same host user, and so do the programs that fetch their files.
 #[test]
 fn files_and_processes_of_other_tasks_cannot_be_fetched() {
     if !is_root() {
@@ -77,7 +76,7 @@ fn files_and_processes_of_other_tasks_cannot_be_fetched() {
         framework.launch(&[fetching(&thief, "true", json!([{ "value": path }]))]);
         let failed = framework.until(&thief, "TASK_FAILED");
         let message = failed["message"].as_str().unwrap();
-        assert!(message.contains("cat ended with status 1"), "{message}");
+        assert!(message.contains("cat exited with status 1"), "{message}");
     }
 }
 
@@ -112,7 +111,7 @@ fn containers_share_one_download() {
 }
 
 #[test]
-fn a_download_goes_on_without_the_container_that_began_it() {
+fn a_download_continues_without_the_container_that_started_it() {
     let server = Server::start(|request: &Request| {
         let whole = Reply::ok("yes").with("ETag", "\"1\"");
         match request.header("range") {
@@ -234,7 +233,7 @@ fn a_program_that_extracts_writes_only_in_the_sandbox() {
     let write = format!("echo $0 >>{}", file.display());
     let host = with_programs(&[("tar", &format!("({write}) 2>refusal; true"))]);
     let mut framework = host.framework(false);
-    // The task has the same user, and no fence.
+    // The task runs as the same user, but is not confined.
     let line = format!("grep -q denied refusal && {write}");
     framework.launch(&[fetching("t", &line, json!([{ "value": archive }]))]);
     framework.until("t", "TASK_FINISHED");
@@ -255,7 +254,7 @@ fn other_programs_fetch_what_the_agent_cannot() {
     framework.until("t", "TASK_FINISHED");
     let stderr = fs::read_to_string(sandbox(&host, "t").join("stderr")).unwrap();
     assert!(
-        stderr.contains("Fetching ftp://h/f: curl ended"),
+        stderr.contains("Fetching ftp://h/f: curl exited"),
         "{stderr}"
     );
     unsupported(&mut framework);
@@ -270,7 +269,7 @@ fn unsupported(framework: &mut Framework) {
 
 #[test]
 fn a_fetch_ends_at_the_quota_of_its_task() {
-    // This extraction never ends by itself.
+    // This extraction never finishes.
     let tar = "head -c 3000000 /dev/urandom > large; exec sleep 1000";
     let host = with_programs(&[("tar", tar)]);
     let server = Server::start(|_| Reply::ok("small"));
@@ -290,7 +289,7 @@ fn the_contents_of_an_archive_decide_how_it_is_extracted() {
         return;
     }
     let directory = tempfile::tempdir().unwrap();
-    // Tools of Windows write backslashes.
+    // Windows tools write backslashes.
     let zip = "import zipfile; i = zipfile.ZipInfo('in\\\\7'); i.create_system = 0; \
                z = zipfile.ZipFile('7.tar', 'w'); z.writestr(i, ''); z.close()";
     let script = "mkdir in && pack() { touch in/$1 && tar -c in/$1 | $2 > $1.$3; } && \

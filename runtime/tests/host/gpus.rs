@@ -108,7 +108,7 @@ fn each_task_has_gpus_of_its_own() {
     assert_eq!(found, [vec![], vec![197], vec![198]]);
 }
 
-/// Other tasks of the executor run all the time.
+/// The executor's other tasks keep running throughout.
 #[test]
 fn a_running_executor_gets_gpus_and_returns_them() {
     if !is_root() {

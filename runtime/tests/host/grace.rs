@@ -14,8 +14,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use tepui_testkit::docker::Engine;
 
-/// Below a shell that ends at once: a program that needs a while to end, and a daemon that does not
-/// get the signal of the shell's process group.
+/// A shell that exits immediately on SIGTERM, with two children: a program that takes a while to
+/// exit, and a daemon outside the shell's process group.
 const SLOW: &str = "cd $MESOS_SANDBOX; \
     (busybox setsid sh -c 'trap \"echo daemon; exit\" TERM; touch a; sleep 1000 & wait' &); \
     sh -c 'trap \"sleep 0.3; echo saved; exit\" TERM; touch b; while :; do sleep 0.1; done'; \

@@ -1,4 +1,4 @@
-//! Tasks, registries and engines that misbehave: what they cause is bounded, and the agent goes on.
+//! Misbehaving tasks, registries and engines: the damage is bounded, and the agent keeps working.
 
 use super::Host;
 use crate::support::framework::{Framework, amount, little, task};
@@ -20,7 +20,7 @@ const BOMB: &str = "until [ -e go ]; do sleep 0.01; done; \
     export bomb='while true; do sh -c \"$bomb\" & done'; sh -c \"$bomb\" & exec sleep 1000";
 
 /// Whether the agent still runs tasks.
-fn goes_on(framework: &mut Framework) {
+fn still_runs_tasks(framework: &mut Framework) {
     framework.launch(&[task("next", "exit 3", &little())]);
     let failed = framework.until("next", "TASK_FAILED");
     assert_eq!(failed["message"], "Command exited with status 3");
@@ -56,7 +56,7 @@ fn a_fork_bomb_is_ended_and_harms_no_other_task() {
         let peak = fs::read_to_string(group.join("pids.peak")).unwrap_or_default();
         (events.trim() != "max 0" || peak.trim() == "201").then_some(())
     });
-    goes_on(&mut framework);
+    still_runs_tasks(&mut framework);
     kill(&mut framework, "bomb");
     host.nothing_runs();
 }
@@ -92,7 +92,7 @@ fn ids_never_become_paths_elsewhere() {
         framework.until("t", "TASK_ERROR");
     }
     assert!(!outside.exists());
-    goes_on(&mut framework);
+    still_runs_tasks(&mut framework);
 }
 
 /// The second member of `links.tar` is behind a link, which is the first one. `link.tar` and
@@ -244,7 +244,7 @@ fn a_task_is_killed_while_its_registry_stalls() {
         let text = fs::read_to_string(sandbox.join("stderr")).ok()?;
         text.contains("waiting for the registry").then_some(())
     });
-    goes_on(&mut framework);
+    still_runs_tasks(&mut framework);
     kill(&mut framework, "t");
 }
 
@@ -263,7 +263,7 @@ fn an_engine_that_hangs_delays_only_its_own_tasks() {
     framework.launch(&[stalled]);
     let starting: Value = framework.until("t", "TASK_STARTING");
     assert!(starting["reason"].is_null(), "{starting}");
-    goes_on(&mut framework);
+    still_runs_tasks(&mut framework);
     kill(&mut framework, "t");
 }
 

@@ -370,7 +370,7 @@ fn only_unused_images_are_pruned() {
     let mut other = task("other", "true", &little());
     other["container"] = container(&unused);
     framework.launch(&[other]);
-    // It has no shell, but its image stays.
+    // The task fails because its image has no shell, but the image stays in the store.
     framework.until("other", "TASK_FAILED");
     assert_eq!(count(), before + 1);
     let prune = |excluded: Value| {

@@ -8,7 +8,7 @@ use crate::support::{http_json, until};
 use serde_json::{Value, json};
 use std::fs;
 
-/// Uses 100 MB of memory, and goes on when the kernel ends the process that does.
+/// Uses 100 MB of memory in a child process, and continues when the kernel kills that child.
 const HUNGRY: &str = "head -c 100000000 /dev/zero | tail; touch survived; sleep 1000";
 
 fn assert_memory_ran_out(host: &Host, status: &Value) {

@@ -53,8 +53,8 @@ fn without_mapped_ids_the_operator_decides_whether_images_run() {
         let mut framework = host.framework(false);
         framework.launch(&[in_image("refused", "true", &image)]);
         let message = framework.until("refused", "TASK_FAILED")["message"].to_string();
-        let cure = "--no_isolation=user_namespace";
-        assert!(message.contains(cure), "{message}");
+        let fix = "--no_isolation=user_namespace";
+        assert!(message.contains(fix), "{message}");
     }
     let accepted = ["--task_users=ordinary", "--no_isolation=user_namespace"];
     for flags in [&accepted[..], &["--task_users=root"]] {
@@ -84,7 +84,7 @@ fn without_mapped_ids_the_operator_decides_whether_images_run() {
 }
 
 #[test]
-fn doctor_names_what_is_missing_and_the_cure() {
+fn doctor_lists_what_is_missing_and_the_fix() {
     if !is_root() {
         return;
     }
@@ -122,7 +122,7 @@ fn doctor_names_what_is_missing_and_the_cure() {
 
     let text = doctor(NO_ID_MAPS, &[]);
     assert!(text.ends_with("lacks: user_namespace.\n"), "{text}");
-    assert!(text.contains("loss with --no_isolation=user_namespace"));
+    assert!(text.contains("risk with --no_isolation=user_namespace"));
     let text = doctor(NO_ID_MAPS, &["--no_isolation=user_namespace"]);
     assert!(text.contains("off      user_namespace") && !text.contains("MISSING"));
 
@@ -137,11 +137,12 @@ fn doctor_names_what_is_missing_and_the_cure() {
     assert!(text.ends_with(lacks), "{text}");
 }
 
-/// `--privileged` fails on hosts that lack a capability themselves, so its parts are named.
+/// `--privileged` fails on hosts that lack a capability themselves, so this lists its effects
+/// separately.
 const PRIVILEGED: &str = "--cap-add=ALL --cap-drop=SYS_RESOURCE --security-opt=seccomp=unconfined \
     --security-opt=apparmor=unconfined";
 
-/// What `--privileged` would do as well.
+/// Makes the cgroups writable, as `--privileged` would.
 const WRITABLE_GROUPS: &str = "findmnt -nl -t cgroup,cgroup2 -o TARGET | \
     xargs -n 1 mount -o remount,bind,rw; exec \"$@\"";
 

@@ -38,8 +38,11 @@ fn a_killed_launcher_harms_no_task_and_is_replaced() {
         }
         framework.launch(&[task(name, &line, &little())]);
         framework.until(name, "TASK_RUNNING");
-        let former = std::mem::replace(&mut launchers, children(&host, "tepui-launcher"));
-        assert!(launchers.len() == 1 && launchers != former, "{launchers:?}");
+        let previous = std::mem::replace(&mut launchers, children(&host, "tepui-launcher"));
+        assert!(
+            launchers.len() == 1 && launchers != previous,
+            "{launchers:?}"
+        );
     }
     let supervisors = children(&host, "tepui-container");
     assert_eq!(supervisors.len(), 2);

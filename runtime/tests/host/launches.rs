@@ -104,7 +104,7 @@ fn a_container_alone_is_refused(host: &Host, line: &str) {
 }
 
 #[test]
-fn a_task_can_kill_its_parent_and_the_agent_goes_on() {
+fn the_agent_survives_a_task_that_kills_its_parent() {
     let host = Host::start(&[]);
     let mut framework = host.framework(false);
     // A container's first process cannot be killed from within, but it passes other signals on.

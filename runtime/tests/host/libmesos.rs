@@ -1,4 +1,5 @@
-//! How executors and tasks find `libmesos.so`. The agent does not load it, so a text stands for it.
+//! How executors and tasks find `libmesos.so`. The agent does not load the library, so a text file
+//! stands in for it.
 
 use super::Host;
 use super::images::{container, is_possible, programs};
@@ -50,8 +51,8 @@ fn tasks_and_executors_get_the_library_unless_they_name_another() {
     let line = "test $MESOS_NATIVE_JAVA_LIBRARY = /own";
     finishes(&mut framework, with("own", line, &[(VARIABLE, "/own")]));
     // The Java binding would prefer the newer variable.
-    let former = [("MESOS_NATIVE_LIBRARY", "/own")];
-    finishes(&mut framework, with("former", IS_UNSET, &former));
+    let previous = [("MESOS_NATIVE_LIBRARY", "/own")];
+    finishes(&mut framework, with("former", IS_UNSET, &previous));
     framework.launch_group(&default_executor("e"), &[with("grouped", IS_OURS, &[])]);
     framework.until("grouped", "TASK_FINISHED");
 

@@ -1,4 +1,5 @@
-//! An agent does no harm to its host: real masters, agents and tasks, and what they leave behind.
+//! Tests that an agent does no harm to its host, with real masters, agents and tasks, including
+//! what they leave behind.
 
 #[path = "../support/mod.rs"]
 mod support;
@@ -33,9 +34,9 @@ mod package;
 mod pulls;
 mod restarts;
 mod revocable;
+mod samples;
 mod secrets;
 mod secure;
-mod seeds;
 mod statistics;
 mod systemd;
 mod terminals;
@@ -152,7 +153,7 @@ fn through(outer: &[&str], inner: &Command) -> Command {
     command
 }
 
-/// The sandboxes below an agent's work directory, those of former agents included.
+/// The sandboxes below an agent's work directory, including those of previous agents.
 fn sandboxes(work_dir: &Path) -> Vec<PathBuf> {
     let mut directories = vec![work_dir.join("slaves")];
     for below in ["", "frameworks", "", "executors", "", "runs", ""] {

@@ -191,7 +191,7 @@ fn only_one_client_sends_input() {
     let second = stream(&host, &[attached(&own)]);
     assert_eq!(second.status, 409);
     assert_eq!(second.body, b"Multiple input connections are not allowed");
-    // A client that leaves makes room for the next one.
+    // When a client disconnects, the next one can attach.
     drop(open);
     until("another client ends the input", || {
         (stream(&host, &[attached(&own), typed("")]).status == 200).then_some(())

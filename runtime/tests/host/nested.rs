@@ -2,7 +2,7 @@
 
 use super::Host;
 use crate::support::framework::{Framework, little, task};
-use crate::support::{PATIENCE, processes_with, until};
+use crate::support::{WAIT_TIMEOUT, processes_with, until};
 use serde_json::{Value, json};
 use std::fs;
 use std::io::{ErrorKind, Read};
@@ -95,7 +95,7 @@ fn never(kind: &str, id: &Value) -> (TcpListener, Value) {
 
 /// Waits until the other side closes the connection.
 fn closed(mut connection: TcpStream) {
-    connection.set_read_timeout(Some(PATIENCE)).unwrap();
+    connection.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     let read = connection.read_to_end(&mut Vec::new());
     let is_open = matches!(&read, Err(error) if error.kind() == ErrorKind::WouldBlock);
     assert!(!is_open, "the connection stays open");
@@ -116,7 +116,7 @@ fn no_container_starts_in_one_that_has_ended() {
     host.call_agent(&about("WAIT_NESTED_CONTAINER", &over, None));
     let (status, text) = launch(&within(&over, "inner"), "sleep 1000");
     assert!(
-        status == 400 && text.contains("does not run"),
+        status == 400 && text.contains("is not running"),
         "{status} {text}"
     );
 
@@ -146,7 +146,7 @@ fn no_container_starts_in_one_that_has_ended() {
 
 /// Sends a call to the agent, and does not read the answer.
 fn send(host: &Host, call: &Value) -> TcpStream {
-    let mut client = Connection::open(host.agent(), PATIENCE).unwrap();
+    let mut client = Connection::open(host.agent(), WAIT_TIMEOUT).unwrap();
     client.send("POST", "/api/v1", IN_JSON, call.to_string().as_bytes());
     client.reader.get_ref().tcp().try_clone().unwrap()
 }
@@ -232,7 +232,7 @@ fn a_client_that_does_not_read_is_disconnected_and_does_not_stop_a_session() {
         fs::write(&starts, "").unwrap();
         let answer = owner.join().unwrap();
         assert!(answer.status == 200 && answer.body.len() > BYTES);
-        slow.set_read_timeout(Some(PATIENCE)).unwrap();
+        slow.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
         let mut received = Vec::new();
         let read = slow.read_to_end(&mut received);
         let is_open = matches!(&read, Err(error) if error.kind() == ErrorKind::WouldBlock);

@@ -142,11 +142,11 @@ fn a_foreign_port_is_refused(framework: &mut Framework, single: &Value) {
     );
 }
 
-fn an_unknown_network_is_refused(host: &Host, former: &Framework) {
+fn an_unknown_network_is_refused(host: &Host, previous: &Framework) {
     let mut unknown = task("unknown", "true", &little());
     unknown["container"] = json!({ "type": "MESOS", "network_infos": [{ "name": "red" }] });
     // This framework has offers from before the restart.
-    former.call("TEARDOWN", Value::Null);
+    previous.call("TEARDOWN", Value::Null);
     let mut framework = host.framework(true);
     framework.launch(&[unknown]);
     let failed: Value = framework.until("unknown", "TASK_FAILED");

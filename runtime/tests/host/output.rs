@@ -150,7 +150,7 @@ fn a_follower_gets_every_line_once_or_is_told_what_it_has_missed() {
     writer.until_served(&host);
     readers_are_told(&host, &framework, &writer);
 
-    // The keeper of the new agent goes on.
+    // The new agent's watchdog continues the rotation.
     writer.write(300_001..=400_000);
     writer.until_rotated();
 }
@@ -164,7 +164,7 @@ fn readers_are_told(host: &Host, framework: &Framework, writer: &Writer) {
         (&json!(first), &json!(first - 5))
     );
     assert_eq!(exact["data"], writer.written[first..first + 100]);
-    // This client only adds lengths, as that of Mesos' web interface does.
+    // This client computes offsets only by adding lengths, as Mesos' web UI does.
     let mut text = String::new();
     while text.len() < writer.written.len() {
         let part = read(&format!("&offset={}", text.len()));
@@ -183,7 +183,7 @@ fn readers_are_told(host: &Host, framework: &Framework, writer: &Writer) {
 }
 
 #[test]
-fn the_page_follows_and_shows_what_it_has_missed() {
+fn the_web_ui_follows_and_shows_what_it_has_missed() {
     if !available(&["node"]) {
         return;
     }
@@ -227,7 +227,7 @@ fn kept_output_does_not_count_for_the_disk_of_a_task() {
         &default_executor("group"),
         &[task("inner", &line, &resources)],
     );
-    // Without rotation, the same output ends a task.
+    // Without rotation, the same output gets a task killed.
     let mut whole = task("whole", &format!("{write}; sleep 1000"), &resources);
     whole["command"]["environment"] =
         json!({ "variables": [{ "name": "TEPUI_OUTPUT_FILE_SIZE", "value": "0" }] });
@@ -290,7 +290,7 @@ fn execute_reports_the_output_that_it_has_missed() {
 }
 
 #[test]
-fn the_output_of_docker_engine_is_rotated_and_goes_on_after_a_restart() {
+fn the_output_of_docker_engine_is_rotated_and_continues_after_a_restart() {
     if !is_root() || !available(&["dockerd", "docker-registry", "umoci", "skopeo", "curl"]) {
         return;
     }

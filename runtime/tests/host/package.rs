@@ -47,10 +47,10 @@ fn two_versions(out: &Path) {
 }
 
 fn until_ok(host: &SystemdHost, lines: &str) -> String {
-    let mut former = None;
+    let mut previous = None;
     until(lines, || {
         let output = host.shell(lines).output().unwrap();
-        if !output.status.success() && former.replace(output.clone()).as_ref() != Some(&output) {
+        if !output.status.success() && previous.replace(output.clone()).as_ref() != Some(&output) {
             println!("{lines}: {output:?}");
         }
         output
@@ -94,7 +94,7 @@ fn add_library(host: &SystemdHost, packages: &Path) {
     );
 }
 
-/// A typo stops the unit, and `tepui join` starts it again after the cure.
+/// A typo stops the unit, and `tepui join` restarts it once the typo is fixed.
 fn mistype(host: &SystemdHost) {
     let file = "/var/lib/tepui/node/node.toml";
     host.run(&format!(
@@ -132,7 +132,7 @@ fn remove(host: &SystemdHost) {
     host.run("dpkg --purge tepui-mesos tepui; id tepui; test -s /var/lib/tepui/node/node.toml");
 }
 
-/// The limits of the task are in cgroup v2, and neither the task nor its keeper is in a unit.
+/// The task's limits are in cgroup v2, and neither the task nor its watchdog is in a unit.
 fn check_limits(host: &SystemdHost) {
     let limits = host.run(
         "systemctl daemon-reload; cd /sys/fs/cgroup; grep -q . tepui-keepers/cgroup.procs
@@ -179,7 +179,7 @@ fn live(packages: &Path, has_only_v2: bool) {
     ));
     check_users(&hosts[0]);
     mistype(&hosts[1]);
-    // Each host has room for one instance.
+    // Each host has capacity for one instance.
     let app = json!({"id": "/app", "cmd": "exec sleep 4321", "instances": 2, "cpus": 1, "mem": 64});
     hosts[0].write("/srv/app.json", &app.to_string());
     hosts[0].run("tepui run /srv/app.json --timeout 2m");

@@ -1,4 +1,4 @@
-//! Images and registries as others make them: with logins, own certificates and unusual users.
+//! Images and registries as found in practice: with logins, private certificates and unusual users.
 
 use super::Host;
 use super::docker::docker;
@@ -28,7 +28,7 @@ fn with_shell() -> Builder {
     builder
 }
 
-/// A task that pulls its image, also if the host has it.
+/// A task that pulls its image even if the host already has it.
 fn pulling(name: &str, line: &str, image: &str) -> Value {
     let mut task = task(name, line, &little());
     task["container"] = docker(image);
@@ -211,7 +211,7 @@ struct Podman(Child);
 
 impl Drop for Podman {
     fn drop(&mut self) {
-        // It may have ended already.
+        // The process may have exited already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -230,7 +230,7 @@ fn podman_serves_as_the_engine() {
     let address = &registry.address;
     let text = format!("[[registry]]\nlocation = '{address}'\ninsecure = true\n");
     fs::write(&registries, text).unwrap();
-    // Its usual limits are higher than a test may set.
+    // Podman's default limits are higher than a test is allowed to set.
     let text = "[containers]\ndefault_ulimits = ['nofile=1024:1024', 'nproc=1024:1024']\n\
                 [engine]\ncgroup_manager = 'cgroupfs'\nevents_logger = 'file'\n\
                 tmp_dir = '/dev/shm/libpod'\n";

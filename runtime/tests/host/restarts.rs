@@ -1,4 +1,4 @@
-//! Tasks of frameworks with checkpointing go on while there is no agent, and nothing about them is
+//! Tasks of frameworks with checkpointing keep running while the agent is down, and no state is
 //! lost.
 
 use super::Host;
@@ -77,7 +77,7 @@ fn the_next_agent_completes_the_sandbox_of_a_group() {
     framework.until("t", "TASK_STARTING");
     let _first = server.accept().unwrap();
     host.agents[0].kill();
-    // Leave what an agent leaves that ends earlier: no sandbox, or half of its link.
+    // Simulate an agent that crashed earlier, and left no sandbox or an incomplete link.
     let sandbox = super::sandboxes(&host.path("agent")).remove(0);
     let id = sandbox.file_name().unwrap().to_str().unwrap();
     let [latest, fresh] =
@@ -175,7 +175,7 @@ fn a_host_that_grows_keeps_its_tasks_and_one_that_shrinks_says_how_to_end_them()
     until("the master has the new resources", || {
         (cpus(&host) == Some(9.0)).then_some(())
     });
-    // A task that needs all of them, besides the one that goes on.
+    // This task needs all resources except those of the task that is still running.
     framework.launch(&[task(
         "large",
         "true",
@@ -187,9 +187,9 @@ fn a_host_that_grows_keeps_its_tasks_and_one_that_shrinks_says_how_to_end_them()
     replace(&mut host, &[less, additive]);
     assert_eq!(host.agents[0].wait(), 1);
     let log = host.agents[0].log_text();
-    let former = "--resources='cpus:9;disk:4096;mem:4096;ports:[31000-32000]'";
+    let previous = "--resources='cpus:9;disk:4096;mem:4096;ports:[31000-32000]'";
     assert!(
-        log.contains(former) && log.contains("--attributes='rack:a'"),
+        log.contains(previous) && log.contains("--attributes='rack:a'"),
         "{log}"
     );
     replace(&mut host, &[less, "--recover=cleanup"]);
@@ -224,8 +224,10 @@ fn a_container_with_an_unreadable_record_is_kept_and_reported() {
     let found = files.find_map(|file| Some((file.path(), read(&file.path())?)));
     let (path, record): (_, serde_json::Value) = found.unwrap();
     assert_eq!(record["version"], 1);
-    let of_keeper = until("the keeper has its record", || read(&run.join("networks")));
-    assert_eq!(of_keeper["version"], 1);
+    let of_watchdog = until("the watchdog has its record", || {
+        read(&run.join("networks"))
+    });
+    assert_eq!(of_watchdog["version"], 1);
 
     fs::write(&path, r#"{"version":9}"#).unwrap();
     replace(&mut host, &["--resources=cpus:8;mem:4096;disk:4096"]);

@@ -1,4 +1,4 @@
-//! What tasks do not use is lent to others, and taken back when the host needs it.
+//! Resources that tasks do not use are lent to other tasks, and revoked when the host needs them.
 
 use super::Host;
 use crate::support::framework::{Framework, amount, little, task};
@@ -36,12 +36,12 @@ fn unused_resources_are_lent_and_taken_back() {
         "--resource_estimator=usage",
         "--oversubscribed_resources_interval=200ms",
         "--qos_controller=pressure",
-        // The host never has so much, so it is always under pressure.
+        // The host never has this much memory available, so it is always under pressure.
         "--min_available_memory=1.0",
     ];
     let host = Host::with_resources("cpus:80;mem:4096;disk:4096", &flags);
     let mut owner = host.framework(false);
-    // So many CPUs that those which the task uses while it starts hardly count.
+    // Request so many CPUs that the task's usage during startup is negligible.
     let large = [amount("cpus", 40.0), amount("mem", 1024.0)];
     owner.launch(&[task("idle", "sleep 1000", &large)]);
     owner.until("idle", "TASK_RUNNING");
@@ -61,12 +61,12 @@ fn unused_resources_are_lent_and_taken_back() {
         "{offer}"
     );
     borrower.accept(&offer, &json!([]));
-    // The agent may end a task while it starts. Then it pauses, so the next one usually runs.
+    // The agent may preempt a task during startup. It then pauses, so the next task usually runs.
     let preempted =
         (1..=10).find(|count| runs_until_preempted(&mut borrower, &format!("borrower-{count}")));
     let preempted = f64::from(preempted.expect("one of the tasks runs"));
     assert_eq!(host.metric("slave/executors_preempted"), preempted);
-    // It may hold the offer that the owner needs.
+    // The borrower may hold the offer that the owner needs.
     drop(borrower);
     // The owner's task is not touched.
     owner.launch(&[task("other", "true", &little())]);

@@ -14,7 +14,7 @@ use std::path::Path;
 const PLAIN: &str = "hidden-value";
 const ENCODED: &str = "aGlkZGVuLXZhbHVl";
 
-/// The same for a shell, but not for a search.
+/// A shell reads this as the same value, but a search for the value does not match it.
 const QUOTED: &str = "hidden''-value";
 
 #[test]

@@ -223,7 +223,7 @@ fn an_executor_finds_the_volumes_of_its_own_tasks_only() {
     );
 }
 
-/// Two executors with this `container` speak only for themselves, and this process for neither.
+/// Each of two executors with this `container` can act only as itself, and this process as neither.
 fn executors_are_told_apart(cluster: &SecureCluster, container: &Value) {
     let mut framework = puppet::framework(cluster, "web");
     let [one, other] = ["one", "other"].map(|name| {
@@ -239,8 +239,8 @@ fn executors_are_told_apart(cluster: &SecureCluster, container: &Value) {
 }
 
 #[test]
-fn executors_are_recognized_without_control_groups() {
-    let name = "executors_are_recognized_without_control_groups";
+fn executors_are_recognized_without_cgroups() {
+    let name = "executors_are_recognized_without_cgroups";
     if available(&["curl"]) && apart(module_path!(), name, "umount -l /sys/fs/cgroup") {
         executors_are_told_apart(&SecureCluster::start(&[]), &json!({ "type": "MESOS" }));
     }

@@ -74,7 +74,7 @@ fn the_use_of_a_task_is_shown_beside_its_limits() {
 
 /// This test also works without root.
 #[test]
-fn the_processes_of_a_task_are_measured_without_control_groups() {
+fn the_processes_of_a_task_are_measured_without_cgroups() {
     let host = Host::without_groups();
     let mut framework = host.framework(false);
     framework.launch(&[task("t", BUSY, &little())]);

@@ -44,7 +44,7 @@ impl Service {
         };
         let verify = "systemd-analyze verify tepui-agent.service 2>&1";
         assert_eq!(service.host.run(verify), "");
-        // A master on this host makes the directory around the agent's work directory.
+        // A master on this host creates the parent of the agent's work directory.
         let master = "systemd-run tepui master --ip=127.0.0.1 --work_dir=/srv/master";
         service.host.run(master);
         until("the master has a mark", || {
@@ -74,7 +74,7 @@ impl Service {
 }
 
 /// `tracking` begins the line in `/proc/PID/cgroup` by which systemd finds a service's processes.
-fn tasks_and_their_keeper_outlive_the_unit(test: &str, layout: Layout, tracking: &str) {
+fn tasks_and_their_watchdog_outlive_the_unit(test: &str, layout: Layout, tracking: &str) {
     let Some(mut service) = Service::start(test, layout, "") else {
         return;
     };
@@ -95,7 +95,7 @@ fn tasks_and_their_keeper_outlive_the_unit(test: &str, layout: Layout, tracking:
     service.host.run(restart);
     service.until_logged("agent serves", 2);
     assert_eq!(service.sleeping(), pid);
-    // Offers of the former agent are rescinded before the new one has its first task.
+    // The previous agent's offers are rescinded before the new agent gets its first task.
     service.until_logged("registered", 2);
     let hungry = "head -c 100000000 /dev/zero | tail";
     let failed = service.launch("hungry", hungry, "TASK_FAILED");
@@ -104,26 +104,26 @@ fn tasks_and_their_keeper_outlive_the_unit(test: &str, layout: Layout, tracking:
 
     service.host.run("systemctl stop tepui-agent");
     assert_eq!(service.sleeping(), pid);
-    // The keeper takes this as it takes the end of --recovery_timeout: no agent will come back.
+    // The watchdog treats this like an expired --recovery_timeout: no agent will come back.
     service.host.run("mv /var/lib/tepui /var/lib/gone");
-    until("the keeper has ended the task", || {
+    until("the watchdog has killed the task", || {
         service.sleeping().is_empty().then_some(())
     });
 }
 
 #[test]
 fn with_cgroup_v2() {
-    tasks_and_their_keeper_outlive_the_unit("with_cgroup_v2", Layout::Unified, "0:");
+    tasks_and_their_watchdog_outlive_the_unit("with_cgroup_v2", Layout::Unified, "0:");
 }
 
 #[test]
 fn with_both_versions() {
-    tasks_and_their_keeper_outlive_the_unit("with_both_versions", Layout::Hybrid, "0:");
+    tasks_and_their_watchdog_outlive_the_unit("with_both_versions", Layout::Hybrid, "0:");
 }
 
 #[test]
 fn with_cgroup_v1() {
-    tasks_and_their_keeper_outlive_the_unit("with_cgroup_v1", Layout::Legacy, "name=systemd");
+    tasks_and_their_watchdog_outlive_the_unit("with_cgroup_v1", Layout::Legacy, "name=systemd");
 }
 
 #[test]
@@ -135,5 +135,5 @@ fn an_ordinary_user_uses_what_is_delegated() {
     };
     let line = "grep '^0::/system.slice/tepui-agent.service/mesos/' /proc/self/cgroup";
     service.launch("t", line, "TASK_FINISHED");
-    service.until_logged("systemd ends the tasks when tepui-agent.service stops", 1);
+    service.until_logged("systemd kills the tasks when tepui-agent.service stops", 1);
 }

@@ -68,7 +68,8 @@ fn a_task_is_not_ended_for_what_its_volume_contained_before() {
     assert_eq!(failed["reason"], "REASON_CONTAINER_LIMITATION_DISK");
     std::fs::remove_file(host.path(format!("agent/volumes/roles/{ROLE}/v/file"))).unwrap();
 
-    // This task ends only for its sandbox, which is measured after it has started.
+    // This task is killed only because of its sandbox, which is measured after the task has
+    // started.
     let line = "head -c 3000000 /dev/urandom > file; sleep 1000";
     launch_on_volume(&mut framework, task("second", line, &resources));
     let failed = framework.until("second", "TASK_FAILED");

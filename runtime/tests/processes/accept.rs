@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-/// How long a script may run. It gives up by itself earlier.
+/// How long a script may run. The script's own timeout is shorter.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(300);
 
 struct Clients {

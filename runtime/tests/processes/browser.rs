@@ -1,4 +1,4 @@
-//! The web interface in a real browser: the scripts in `browser/`, on real masters and tasks.
+//! The web UI in a real browser: the scripts in `browser/`, on real masters and tasks.
 
 use crate::support::cluster::{Cluster, free_address};
 use crate::support::framework::{Framework, amount, task};

@@ -1,7 +1,7 @@
 //! What HTTP clients and browsers need besides the API: persistent connections, files of the web
-//! interface, compressed bodies, limits.
+//! UI, compressed bodies, limits.
 
-use crate::support::PATIENCE;
+use crate::support::WAIT_TIMEOUT;
 use crate::support::cluster::Cluster;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
@@ -11,7 +11,7 @@ use tepui_node::net::framing::PREFACE;
 use tepui_testkit::http::{Connection, IN_JSON, JSON, Response};
 
 fn open(cluster: &Cluster) -> Connection {
-    Connection::open(cluster.master(), PATIENCE).unwrap()
+    Connection::open(cluster.master(), WAIT_TIMEOUT).unwrap()
 }
 
 fn get(connection: &mut Connection, path: &str) -> Response {
@@ -68,8 +68,8 @@ fn connections_that_wait_are_kept() {
     let mut used = open(&master);
     assert_eq!(get(&mut used, "/version").status, 200);
     let mut reserve = open(&master);
-    // The master closes this connection once a native peer's time for its hello is over. By then,
-    // the others have waited longer.
+    // The master closes this connection when the timeout for a native peer's hello expires. By
+    // then, the other connections have waited longer.
     let mut native = open(&master);
     native.write_all(&PREFACE[..1]).unwrap();
     let end = native.reader.read_to_end(&mut Vec::new());
@@ -109,7 +109,7 @@ fn limits_are_flags() {
         "--max_http_connections=4",
     ];
     let master = Cluster::with_masters(1, &flags);
-    // Unused connections are closed to make room for new ones.
+    // Idle connections are closed so that new ones can be accepted.
     let mut idle: Vec<Connection> = Vec::new();
     for _ in 0..20 {
         idle.push(open(&master));
@@ -139,7 +139,7 @@ fn the_limit_for_heads_is_exact_and_the_same_on_all_nodes() {
         (&*cluster.agents[0].api.0, "/version"),
         (&*service.api.0, "/ping"),
     ] {
-        let mut connection = Connection::open(address, PATIENCE).unwrap();
+        let mut connection = Connection::open(address, WAIT_TIMEOUT).unwrap();
         for (bytes, status) in [(512 << 10, 200), (512 << 10, 200), ((512 << 10) + 1, 431)] {
             let start = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nX-Long: ");
             let head = format!("{start}{}\r\n\r\n", "a".repeat(bytes - start.len() - 4));

@@ -3,7 +3,7 @@
 //! offers flow again after each kill.
 
 use crate::support::cluster::Cluster;
-use crate::support::{PATIENCE, http_json, nothing_left, until};
+use crate::support::{WAIT_TIMEOUT, http_json, nothing_left, until};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
@@ -33,16 +33,16 @@ impl Test {
             let running = tasks.values().filter(|state| **state == TaskState::Running);
             running.count() as u64 == wanted
         };
-        self.probe.until(PATIENCE, all_run).await.unwrap();
+        self.probe.until(WAIT_TIMEOUT, all_run).await.unwrap();
     }
 
     /// Waits until the framework receives an offer from the new leader.
     async fn offered_again(&mut self, since: Instant) {
         let subscribed = |what: &What, _: &_| matches!(what, What::Subscribed(_));
-        let at = self.probe.until(PATIENCE, subscribed).await.unwrap();
+        let at = self.probe.until(WAIT_TIMEOUT, subscribed).await.unwrap();
         println!("  subscribed after {:?}", at - since);
         let offered = |what: &What, _: &_| matches!(what, What::Offers(_));
-        let at = self.probe.until(PATIENCE, offered).await.unwrap();
+        let at = self.probe.until(WAIT_TIMEOUT, offered).await.unwrap();
         println!("  offered after {:?}", at - since);
     }
 
@@ -168,7 +168,7 @@ async fn kills_lose_nothing_and_offers_flow_again() {
         let finished = tasks.values().filter(|s| **s == TaskState::Finished);
         finished.count() as u64 == TASKS
     };
-    test.probe.until(PATIENCE, all_end).await.unwrap();
+    test.probe.until(WAIT_TIMEOUT, all_end).await.unwrap();
     let runs = runs(&run_directory);
     assert_eq!(runs.len() as u64, TASKS);
     let twice = runs.iter().find(|(_, text)| *text != "run\n");

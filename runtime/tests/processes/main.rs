@@ -1,4 +1,5 @@
-//! Tests that start the binary. They need no special rights, unless they say so when they skip.
+//! Tests that start the binary. They require no special privileges, unless they say so when they
+//! skip.
 
 mod accept;
 mod agent;

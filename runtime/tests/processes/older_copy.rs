@@ -1,7 +1,7 @@
 //! Real processes with disks that lose acknowledged writes, and with frames that no master sends.
 
 use crate::support::cluster::{Cluster, leads};
-use crate::support::{PATIENCE, flip, until};
+use crate::support::{WAIT_TIMEOUT, flip, until};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -157,7 +157,7 @@ async fn a_frame_with_the_highest_ballot_of_all_changes_nothing() {
             if cluster.logs().contains("whose ballot is far beyond") {
                 break;
             }
-            assert!(start.elapsed() < PATIENCE, "{}", cluster.logs());
+            assert!(start.elapsed() < WAIT_TIMEOUT, "{}", cluster.logs());
         }
     }
     for master in 0..3 {

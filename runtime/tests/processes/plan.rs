@@ -21,7 +21,7 @@ fn fit(master: &str, shape: &str) -> (Value, Option<i32>) {
 
 #[test]
 fn as_many_run_as_were_promised() {
-    // The agent has room for four tasks.
+    // The agent has capacity for four tasks.
     let cluster = Cluster::pair(&[], &["--resources=cpus:2.3;mem:1024;disk:1024;ports:[]"]);
     let master = cluster.master();
     let (said, status) = fit(master, SHAPE);

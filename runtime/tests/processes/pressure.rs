@@ -40,7 +40,7 @@ fn cluster() -> Cluster {
         let threads = fs::read_dir(format!("/proc/{}/task", master.pid().unwrap()));
         for thread in threads.unwrap().flatten() {
             let id = thread.file_name().to_str().unwrap().parse().unwrap();
-            // Only root may do this. For others the test is harder.
+            // Only root can raise the priority. For other users the test is harder to pass.
             let _ = setpriority_process(Pid::from_raw(id), -20);
         }
     }

@@ -35,7 +35,7 @@ expect:
   at_least: { elections: 2, task_starts: 5, deployments: 1 }
 "#;
 
-/// The cluster looks settled right after the last step, and `/late` serves only after it.
+/// The cluster looks settled right after the last step, but `/late` only becomes ready later.
 const UNTESTED: &str = r#"
 cluster:
   masters: 1

@@ -3,7 +3,7 @@
 use crate::support::client::Exchange;
 use crate::support::cluster::Cluster;
 use crate::support::framework::{Framework, little, task};
-use crate::support::{PATIENCE, shared, until};
+use crate::support::{WAIT_TIMEOUT, shared, until};
 use serde_json::{Value, json};
 use tepui_testkit::http::{Connection, IN_JSON, JSON, Response};
 
@@ -177,7 +177,7 @@ fn a_subscription_streams_one_record_in_each_chunk() {
 }
 
 #[test]
-fn a_slow_reader_is_cut_off_and_delays_nobody() {
+fn a_slow_reader_is_disconnected_and_does_not_delay_others() {
     let cluster = Cluster::with_masters(1, &[]);
     let slow = Scheduler::subscribe(cluster.master(), &info("slow"));
     let mut quick = Scheduler::subscribe(cluster.master(), &info("quick"));
@@ -192,7 +192,7 @@ fn a_slow_reader_is_cut_off_and_delays_nobody() {
         (refused.status, refused.text().as_str()),
         (403, "Framework is not subscribed")
     );
-    // It may subscribe again.
+    // The disconnected scheduler may subscribe again.
     let mut again = info("slow");
     again["id"] = json!({ "value": slow.framework_id });
     let back = Scheduler::subscribe(cluster.master(), &again);
@@ -203,7 +203,7 @@ fn a_slow_reader_is_cut_off_and_delays_nobody() {
 fn a_chunked_body_and_a_large_one() {
     let cluster = Cluster::with_masters(1, &[]);
     let call = json!({ "type": "SUBSCRIBE", "subscribe": { "framework_info": info("chunked") } });
-    let mut stream = Connection::open(cluster.master(), PATIENCE).unwrap();
+    let mut stream = Connection::open(cluster.master(), WAIT_TIMEOUT).unwrap();
     let body = call.to_string();
     let (first, second) = body.split_at(body.len() / 2);
     let request = format!(
@@ -217,7 +217,7 @@ fn a_chunked_body_and_a_large_one() {
     assert_eq!(exchange.status, 200);
     assert_eq!(exchange.event().unwrap()["type"], "SUBSCRIBED");
 
-    let mut stream = Connection::open(cluster.master(), PATIENCE).unwrap();
+    let mut stream = Connection::open(cluster.master(), WAIT_TIMEOUT).unwrap();
     let head = format!(
         "POST {PATH} HTTP/1.1\r\nHost: x\r\nContent-Type: {JSON}\r\nContent-Length: {}\r\n\r\n",
         1_u64 << 40
@@ -243,10 +243,10 @@ fn operators_hear_of_a_framework_once_and_then_of_its_changes() {
     let cluster = Cluster::with_masters(1, &[]);
 
     let body = br#"{"type":"SUBSCRIBE"}"#;
-    let mut heard = Exchange::begin(cluster.master(), "POST", "/api/v1", IN_JSON, body);
-    assert_eq!(heard.event().unwrap()["type"], "SUBSCRIBED");
+    let mut callback_lines = Exchange::begin(cluster.master(), "POST", "/api/v1", IN_JSON, body);
+    assert_eq!(callback_lines.event().unwrap()["type"], "SUBSCRIBED");
     let mut next = || loop {
-        let event = heard.event().expect("the stream goes on");
+        let event = callback_lines.event().expect("the stream goes on");
         let kind = event["type"].as_str().unwrap().to_owned();
         if kind.starts_with("FRAMEWORK") {
             let name = |field: &str| event[field]["framework"]["framework_info"]["name"].clone();
@@ -319,7 +319,7 @@ fn malformed_calls_are_rejected_with_their_reason() {
     assert_eq!(scheduler.reconcile(1).status, 202, "it is still subscribed");
 }
 
-/// What clients of Mesos do that have the address of only one master.
+/// Imitates a Mesos client that has the address of only one master.
 #[test]
 fn a_scheduler_follows_redirects_and_keeps_its_tasks_when_the_leader_dies() {
     let mut cluster = Cluster::start(3, 1);

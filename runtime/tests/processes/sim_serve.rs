@@ -36,7 +36,7 @@ fn ends(output: &Output, code: i32, says: &str) {
     assert!(text.contains(says), "{text}");
 }
 
-fn keeper(scenario: &Path, flags: &[&str]) -> Option<Output> {
+fn run_example(scenario: &Path, flags: &[&str]) -> Option<Output> {
     let python = python_with("pymesos")?;
     let mut command = serve(scenario);
     command.arg("--").arg(python.get_program());
@@ -52,12 +52,16 @@ fn keeper(scenario: &Path, flags: &[&str]) -> Option<Output> {
 #[test]
 fn a_pymesos_scheduler_that_does_not_reconcile_is_caught() {
     let scenario = example("lost_launch.yaml");
-    let Some(output) = keeper(&scenario, &[]) else {
+    let Some(output) = run_example(&scenario, &[]) else {
         return;
     };
     ends(&output, 4, "of its tasks run, but the scenario requires 3");
     ends(&output, 4, "--seed 1 --speed 100 --patience 2min -- ");
-    ends(&keeper(&scenario, &["--reconcile"]).unwrap(), 0, "PASSED");
+    ends(
+        &run_example(&scenario, &["--reconcile"]).unwrap(),
+        0,
+        "PASSED",
+    );
 }
 
 #[test]
@@ -66,7 +70,7 @@ fn a_scheduler_that_forgets_its_id_when_it_is_killed_is_caught() {
     let text = "cluster: { masters: 1, agents: 3 }\n\
                 workload: [ outside: { name: keeper, running_at_most: 3 } ]\n\
                 faults: [ { when: { task-running: 3 }, crash: keeper, for: 1s } ]";
-    if let Some(output) = keeper(&written(&directory, text), &["--reconcile"]) {
+    if let Some(output) = run_example(&written(&directory, text), &["--reconcile"]) {
         ends(&output, 3, "of its tasks run, but `running_at_most` is 3");
     }
 }
@@ -78,7 +82,7 @@ fn a_scheduler_that_ignores_missing_heartbeats_is_caught() {
     let text = "cluster: { masters: 3, agents: 1, resources: 'cpus:1.5;mem:384' }\n\
                 faults: [ { when: { task-running: 3 }, after: 1s, power_cut: leader } ]\n\
                 liveness: { after: 20s, within: 5s }";
-    if let Some(output) = keeper(&written(&directory, text), &[]) {
+    if let Some(output) = run_example(&written(&directory, text), &[]) {
         ends(&output, 4, "when heartbeats are missing");
     }
 }
@@ -146,8 +150,8 @@ fn a_scheduler_whose_acknowledgements_have_no_effect_is_caught() {
     };
     let directory = Directory::new();
     let text = "cluster: { masters: 1, agents: 3 }\nliveness: { after: 2s, within: 1s }";
-    let keeper = std::fs::read_to_string(example("keeper.py")).unwrap();
-    let wrong = keeper.replace(
+    let script = std::fs::read_to_string(example("keeper.py")).unwrap();
+    let wrong = script.replace(
         "Update(status)",
         "Update(dict(status, task_id={'value': 'x'}))",
     );

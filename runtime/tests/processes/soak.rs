@@ -13,7 +13,8 @@ async fn a_few_rounds_of_faults_break_no_promise() {
     a_few_rounds(None).await;
 }
 
-/// The rounds take longer than a certificate lasts, so each is renewed or ends the test.
+/// The rounds take longer than a certificate lasts, so the test fails unless each certificate is
+/// renewed.
 #[tokio::test(flavor = "multi_thread")]
 async fn nor_do_they_in_a_secure_cluster_whose_certificates_expire() {
     a_few_rounds(Some(Duration::from_secs(8))).await;

@@ -8,23 +8,23 @@ use tepui_core::durable::WriteSequence;
 use tepui_core::journal;
 use tepui_core::wire;
 use tepui_node::disk::replaced::Content;
-use tepui_node::disk::{Found, Marks, ReplacedFile, Wal};
+use tepui_node::disk::{Marks, ReplacedFile, Wal, WalContents};
 use tokio::sync::Notify;
 
 const SMALL: u64 = 4 << 10;
 
-fn open(directory: &Path) -> (Wal, Found) {
+fn open(directory: &Path) -> (Wal, WalContents) {
     Wal::open(directory, SMALL, Arc::new(Notify::new())).unwrap()
 }
 
-fn texts(found: &Found) -> Vec<String> {
+fn texts(found: &WalContents) -> Vec<String> {
     let decode = |payload: &Vec<u8>| wire::decode(payload).unwrap();
     found.payloads.iter().map(decode).collect()
 }
 
 /// Opens the journal in the subdirectory `log`. Its mark, a file outside of it that shows whether
 /// the end of the journal is missing, is in the subdirectory `marks`.
-fn open_marked(directory: &Path) -> (Wal, Found) {
+fn open_marked(directory: &Path) -> (Wal, WalContents) {
     let marks = Marks {
         directory: directory.join("marks"),
         drawn: 0x7e91,
@@ -33,7 +33,7 @@ fn open_marked(directory: &Path) -> (Wal, Found) {
     Wal::open_marked(&directory.join("log"), SMALL, Some(&marks), progress).unwrap()
 }
 
-/// Appends texts to a journal with a mark.
+/// Appends strings to a journal with a mark.
 fn write_marked(directory: &Path, list: &[&str]) {
     let (mut wal, found) = open_marked(directory);
     assert_eq!(found.cut, None);
@@ -59,7 +59,7 @@ fn journals(directory: &Path) -> Vec<PathBuf> {
     paths
 }
 
-/// Writes each text as a group of its own.
+/// Writes each string as a separate group.
 fn write(directory: &Path, list: &[&str]) {
     let (mut wal, _) = open(directory);
     for (n, text) in list.iter().enumerate() {
@@ -76,7 +76,7 @@ fn write(directory: &Path, list: &[&str]) {
 fn what_was_acknowledged_is_there_after_a_restart() {
     let directory = tempfile::tempdir().unwrap();
     let (_, found) = open(directory.path());
-    assert_eq!(found, Found::default());
+    assert_eq!(found, WalContents::default());
     write(directory.path(), &["a", "b"]);
     write(directory.path(), &["c"]);
     let (_, found) = open(directory.path());

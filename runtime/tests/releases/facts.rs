@@ -9,14 +9,14 @@ pub type Facts = BTreeSet<String>;
 /// The fact of a field that is `null`. A later release may give it any type.
 const ANY: &str = ": any";
 
-/// The frozen facts that are not among the present ones.
-pub fn missing<'a>(frozen: &'a Facts, present: &Facts) -> Vec<&'a str> {
+/// The frozen facts that are missing from the current ones.
+pub fn missing<'a>(frozen: &'a Facts, current: &Facts) -> Vec<&'a str> {
     let holds = |fact: &str| match fact.strip_suffix(ANY) {
         Some(path) => {
             let path = format!("{path}: ");
-            present.iter().any(|other| other.starts_with(&path))
+            current.iter().any(|other| other.starts_with(&path))
         }
-        None => present.contains(fact),
+        None => current.contains(fact),
     };
     let all = frozen.iter().map(String::as_str);
     all.filter(|fact| !holds(fact)).collect()
@@ -130,11 +130,11 @@ fn notes(description: &str) -> impl Iterator<Item = String> {
 #[test]
 fn additions_pass_and_removals_and_changes_do_not() {
     use serde_json::json;
-    let lost = |collect: fn(&str, &Value, &mut Facts), present: Value| {
+    let lost = |collect: fn(&str, &Value, &mut Facts), current: Value| {
         let mut old = Facts::new();
         let mut new = Facts::new();
         collect("", &json!([{"id": "a", "cpus": 1, "user": null}]), &mut old);
-        collect("", &present, &mut new);
+        collect("", &current, &mut new);
         missing(&old, &new).join("; ")
     };
     let more = json!([{"id": "b"}, {"id": "a", "cpus": 1, "user": "u", "mem": 2}]);

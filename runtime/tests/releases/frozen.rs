@@ -1,7 +1,7 @@
-//! Replays every frozen release against the present binary.
+//! Replays every frozen release against the current binary.
 
 use crate::nodes::{AGENTS, MASTERS, Nodes, SCHEDULERS, comes_true};
-use crate::{archive, present, probe, releases};
+use crate::{archive, current, probe, releases};
 use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -62,12 +62,12 @@ pub fn replay(nodes: &mut Nodes, release: &Path, name: &str) {
 #[test]
 fn work_directories_open_whole_and_the_cluster_answers_as_before() {
     for release in all() {
-        let mut nodes = unpack(&release, present());
+        let mut nodes = unpack(&release, current());
         // A framework has a `reregistered_time` only if an agent reported it before it subscribed.
-        nodes.start(&[&MASTERS[..], &AGENTS].concat(), present());
+        nodes.start(&[&MASTERS[..], &AGENTS].concat(), current());
         let reported = "status 200 GET master-1 /frameworks => /frameworks/0/id>reported";
         probe::run(&mut nodes, &probe::parse(reported));
-        nodes.start(&SCHEDULERS, present());
+        nodes.start(&SCHEDULERS, current());
         replay(&mut nodes, &release, "contents");
         replay(&mut nodes, &release, "cluster");
     }
@@ -76,9 +76,9 @@ fn work_directories_open_whole_and_the_cluster_answers_as_before() {
 #[test]
 fn a_saved_registry_opens_whole() {
     for release in all() {
-        let mut nodes = unpack(&release, present());
+        let mut nodes = unpack(&release, current());
         rescue(&mut nodes, "saved-late.tepui");
-        nodes.start_all(present());
+        nodes.start_all(current());
         replay(&mut nodes, &release, "contents");
     }
 }
@@ -86,7 +86,7 @@ fn a_saved_registry_opens_whole() {
 #[test]
 fn commands_flags_and_variables_are_accepted_as_before() {
     for release in all() {
-        replay(&mut unpack(&release, present()), &release, "commands");
+        replay(&mut unpack(&release, current()), &release, "commands");
     }
 }
 
@@ -95,7 +95,7 @@ fn commands_flags_and_variables_are_accepted_as_before() {
 fn scenarios_load() {
     let schedulers = tepui_definitions::schedulers();
     for release in all() {
-        let nodes = unpack(&release, present());
+        let nodes = unpack(&release, current());
         let directories = ["scenarios", "sim/schedulers/scenarios"];
         let mut waiting = Vec::from(directories.map(|name| nodes.directory().join(name)));
         let mut count = 0;
@@ -112,19 +112,19 @@ fn scenarios_load() {
     }
 }
 
-/// Only the release that wrote a recording can decide again. The others exit with 3, but they must
-/// draw its page.
+/// Only the release that wrote a recording can replay its decisions. Other releases exit with 3,
+/// but must still render its page.
 #[cfg(feature = "tools")]
 #[test]
 fn recordings_are_drawn() {
     for release in since_0_2_0() {
-        let mut nodes = unpack(&release, present());
+        let mut nodes = unpack(&release, current());
         let gather = "status 0 TEPUI_MASTER= tepui sim gather again.rec --since 36500days \
                       --folder master-1/recording";
         probe::run(&mut nodes, &probe::parse(gather));
         for file in ["saved.rec", "again.rec"] {
             let page = nodes.directory().join(file).with_extension("html");
-            let mut replay = nodes.command(present());
+            let mut replay = nodes.command(current());
             replay.args(["sim", "replay", file, "--html"]).arg(&page);
             let output = replay.output().unwrap();
             assert!(matches!(output.status.code(), Some(0 | 3)), "{output:?}");
@@ -133,12 +133,12 @@ fn recordings_are_drawn() {
     }
 }
 
-/// The frozen containers have ended long ago, so each record is pointed at a process of this test.
-/// An agent that can read the record ends that process, because no task owns it any more.
+/// The frozen containers exited long ago, so each record is pointed at a process of this test. An
+/// agent that can read the record kills that process, because no task owns it any more.
 #[test]
 fn an_agent_finds_containers_by_their_records() {
     for release in all() {
-        let mut nodes = unpack(&release, present());
+        let mut nodes = unpack(&release, current());
         let agents = files(&nodes.directory().join("run"));
         let records = agents
             .iter()
@@ -148,12 +148,12 @@ fn an_agent_finds_containers_by_their_records() {
         assert!(!records.is_empty());
 
         // The name of the agent's directory for records depends on the path of its work directory.
-        nodes.start(&["agent-1"], present());
+        nodes.start(&["agent-1"], current());
         probe::run(&mut nodes, &probe::parse("status 200 GET agent-1 /state"));
         let run = fs::read_link(nodes.directory().join("agent-1/meta/run")).unwrap();
         nodes.stop(&["agent-1"]);
         let containers = run.join("containers");
-        assert!(comes_true(|| !run.exists()), "the keeper does not end");
+        assert!(comes_true(|| !run.exists()), "the watchdog does not exit");
         fs::create_dir_all(&containers).unwrap();
 
         let mut processes = Vec::new();
@@ -169,7 +169,7 @@ fn an_agent_finds_containers_by_their_records() {
             fs::write(copy, record.to_string()).unwrap();
             processes.push(process);
         }
-        nodes.start(&["agent-1"], present());
+        nodes.start(&["agent-1"], current());
         for mut process in processes {
             let has_ended = comes_true(|| process.try_wait().unwrap().is_some());
             assert!(has_ended, "a record was not read");

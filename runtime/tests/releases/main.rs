@@ -9,7 +9,7 @@
 //!     cargo test -p tepui --test releases -- --ignored freeze
 //! ```
 //!
-//! Before a release, also upgrade a running cluster from the former one, and go back:
+//! Before a release, also upgrade a running cluster from the previous release, and downgrade it:
 //!
 //! ```sh
 //! TEPUI_FORMER=/usr/local/bin/tepui cargo test -p tepui --test releases rolling
@@ -27,7 +27,7 @@ mod secure;
 use std::path::{Path, PathBuf};
 
 /// The binary under test.
-fn present() -> &'static Path {
+fn current() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_tepui"))
 }
 

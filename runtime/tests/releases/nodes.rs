@@ -12,8 +12,8 @@ use tempfile::TempDir;
 use tepui_testkit::http::Connection;
 use tepui_testkit::support::kill_processes_with;
 
-/// Generous: the host may be busy with something else.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+/// The timeout for every wait. It is generous, because the host may be busy.
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The pause before a condition is checked again.
 pub const POLL: Duration = Duration::from_millis(50);
@@ -22,7 +22,7 @@ pub const MASTERS: [&str; 3] = ["master-1", "master-2", "master-3"];
 pub const AGENTS: [&str; 2] = ["agent-1", "agent-2"];
 pub const SCHEDULERS: [&str; 2] = ["service-1", "cron-1"];
 pub const STANDBYS: [&str; 2] = ["service-2", "cron-2"];
-/// The hosts of a secure cluster. Each runs the parts that its `node.toml` names.
+/// The hosts of a secure cluster. Each runs the components that its `node.toml` lists.
 pub const HOSTS: [&str; 2] = ["host-1", "host-2"];
 
 /// The prefixes of the variables that the binary reads.
@@ -98,7 +98,7 @@ impl Nodes {
                 command.env("TEPUI_GC_DISK_HEADROOM", "0");
             } else {
                 command.args(self.arguments(name).split(' '));
-                // As a flag, former releases would refuse it.
+                // Use the variable, because earlier releases would reject the flag.
                 command.env("TEPUI_KEEP_VOLUMES", "36500days");
             }
             let child = command.stdout(Stdio::null()).stderr(log.unwrap()).spawn();
@@ -143,7 +143,7 @@ impl Nodes {
         format!("{role} {flags} --end_with_parent")
     }
 
-    /// Stops nodes as an operator does for an upgrade: their tasks run on.
+    /// Stops nodes as an operator does for an upgrade: their tasks keep running.
     pub fn stop(&mut self, names: &[&str]) {
         for name in names {
             assert!(self.end(name, Signal::SIGTERM), "{name} does not end");
@@ -165,7 +165,7 @@ impl Nodes {
         has_ended
     }
 
-    /// Fails if a node has ended by itself, or has logged that it cannot read something.
+    /// Fails if a node has exited unexpectedly, or has logged that it cannot read something.
     pub fn assert_sound(&mut self) {
         for (name, child) in &mut self.running {
             assert_eq!(child.try_wait().unwrap(), None, "{name} has ended");
@@ -181,7 +181,7 @@ impl Nodes {
 
     fn log(&self, name: &str) -> String {
         let mut files = vec![self.directory().join(format!("{name}.log"))];
-        // A host has a log for each of its parts.
+        // A host has a log for each of its components.
         let parts = fs::read_dir(self.directory().join(name).join("logs"));
         files.extend(parts.into_iter().flatten().flatten().map(|one| one.path()));
         files.iter().flat_map(fs::read_to_string).collect()
@@ -219,7 +219,7 @@ impl Drop for Nodes {
 pub fn comes_true(mut holds: impl FnMut() -> bool) -> bool {
     let start = Instant::now();
     while !holds() {
-        if start.elapsed() > PATIENCE {
+        if start.elapsed() > WAIT_TIMEOUT {
             return false;
         }
         std::thread::sleep(POLL);

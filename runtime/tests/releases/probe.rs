@@ -22,7 +22,7 @@
 //! indented line continues the one before it.
 
 use crate::facts::{self, Facts};
-use crate::nodes::{Nodes, PATIENCE, POLL, PREFIXES};
+use crate::nodes::{Nodes, POLL, PREFIXES, WAIT_TIMEOUT};
 use serde_json::{Deserializer, Value};
 use std::io;
 use std::time::{Duration, Instant};
@@ -32,8 +32,9 @@ use tepui_testkit::http::Response;
 /// What begins the line of a fact in a recording.
 const FACT: &str = "+ ";
 
-/// After a failure, the other probes only complete the report.
-const PATIENCE_AFTER_FAILURE: Duration = Duration::from_secs(1);
+/// The timeout after a first failure. It is short, because the remaining probes only complete the
+/// report.
+const TIMEOUT_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
 pub struct Probe {
@@ -89,17 +90,17 @@ pub fn run(nodes: &mut Nodes, probes: &[Probe]) -> Vec<Probe> {
     let mut answered = Vec::new();
     let mut problems = Vec::new();
     for probe in probes {
-        let patience = match problems.is_empty() {
+        let timeout = match problems.is_empty() {
             _ if probe.line.starts_with("change") => Duration::ZERO,
-            true => PATIENCE,
-            false => PATIENCE_AFTER_FAILURE,
+            true => WAIT_TIMEOUT,
+            false => TIMEOUT_AFTER_FAILURE,
         };
         let start = Instant::now();
         let line = probe.line.clone();
         loop {
             match attempt(nodes, probe) {
                 Ok(facts) => break answered.push(Probe { line, facts }),
-                Err(why) if start.elapsed() >= patience => {
+                Err(why) if start.elapsed() >= timeout => {
                     break problems.push(format!("{line:.200}\n    {why:.1500}"));
                 }
                 Err(_) => {

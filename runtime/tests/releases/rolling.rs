@@ -1,7 +1,7 @@
-//! A running cluster is upgraded process by process, and goes back.
+//! A running cluster is upgraded process by process, and then downgraded.
 
 use crate::nodes::{AGENTS, MASTERS, Nodes, SCHEDULERS, STANDBYS, comes_true};
-use crate::{present, probe};
+use crate::{current, probe};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -100,39 +100,39 @@ fn take_back(nodes: &mut Nodes, apps: &[&str]) {
     }
 }
 
-/// `TEPUI_FORMER` names the binary of the former release. Without it, the present one replaces
-/// itself.
+/// `TEPUI_FORMER` is the path of the previous release's binary. Without it, the current binary
+/// replaces itself.
 #[test]
 fn a_rolling_upgrade_and_back_loses_and_restarts_nothing() {
-    let former = std::env::var_os("TEPUI_FORMER").map_or(present().into(), PathBuf::from);
-    let former: &Path = &fs::canonicalize(former).unwrap();
-    let mut nodes = Nodes::new(former);
+    let previous = std::env::var_os("TEPUI_FORMER").map_or(current().into(), PathBuf::from);
+    let previous: &Path = &fs::canonicalize(previous).unwrap();
+    let mut nodes = Nodes::new(previous);
     let directory = nodes.directory().display().to_string();
     nodes.variables.insert("folder".into(), directory);
     nodes.variables.insert("steps".into(), "0".into());
-    nodes.start_all(former);
-    nodes.start(&STANDBYS, former);
+    nodes.start_all(previous);
+    nodes.start(&STANDBYS, previous);
     fs::write(nodes.directory().join("password"), "db").unwrap();
     run(&mut nodes, WORKLOAD);
     keep_volume(&mut nodes, "early");
     run(&mut nodes, SETTLED);
 
     let order = [&MASTERS[..], &AGENTS, &SCHEDULERS, &STANDBYS].concat();
-    let forth = order.iter().map(|name| (*name, present()));
-    let back = order.iter().rev().map(|name| (*name, former));
+    let forth = order.iter().map(|name| (*name, current()));
+    let back = order.iter().rev().map(|name| (*name, previous));
     let steps = Vec::from_iter(forth.chain(back));
     for (done, (name, binary)) in steps.iter().enumerate() {
         println!("{name} becomes {}", binary.display());
         nodes.stop(&[name]);
         nodes.start(&[name], binary);
         run(&mut nodes, SETTLED);
-        // Each release's commands also meet the other release's masters.
-        nodes.client = [former, present()][done % 2].to_owned();
+        // Each release's commands are also run against the other release's masters.
+        nodes.client = [previous, current()][done % 2].to_owned();
         let count = (done + 1).to_string();
         nodes.variables.insert("steps".into(), count);
         run(&mut nodes, STEP);
         if done + 1 == order.len() {
-            // The former release must also find a volume that the current one has kept.
+            // The previous release must also find a volume that the current one has kept.
             keep_volume(&mut nodes, "late");
         }
     }

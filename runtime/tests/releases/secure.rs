@@ -5,7 +5,7 @@
 //! So the hosts renew their certificates at the start, whatever the date is.
 
 use crate::nodes::{HOSTS, MASTERS, Nodes};
-use crate::{archive, frozen, present, probe, releases};
+use crate::{archive, current, frozen, probe, releases};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -65,7 +65,8 @@ fn create_ca(directory: &Path) {
     assert!(output.status.success(), "{output:?}");
 }
 
-/// Founds a cluster, fills it, and returns it while it runs. `host` is the program for the hosts.
+/// Creates a cluster, fills it, and returns it while it is running. `host` is the binary for the
+/// hosts.
 pub fn create(client: &Path, host: &Path) -> Nodes {
     let mut nodes = empty(client);
     let directory = nodes.directory().to_owned();
@@ -102,12 +103,12 @@ fn a_secure_cluster_opens_whole_also_from_its_backup() {
     }
     for release in frozen::since_0_2_0() {
         for is_rescued in [false, true] {
-            let mut nodes = unpack(&release, present());
+            let mut nodes = unpack(&release, current());
             if is_rescued {
                 fs::remove_dir_all(nodes.directory().join("host-1/master")).unwrap();
                 run(&mut nodes, RESCUE);
             }
-            nodes.start(&HOSTS, present());
+            nodes.start(&HOSTS, current());
             frozen::replay(&mut nodes, &release, PROBES);
         }
     }

@@ -1,7 +1,7 @@
 //! A master that a test controls. It serves one real agent.
 #![allow(dead_code)]
 
-use crate::support::PATIENCE;
+use crate::support::WAIT_TIMEOUT;
 use std::sync::Arc;
 use tepui_core::ids::{AgentId, ExecutorId, FrameworkId, MasterId, TaskId};
 use tepui_core::log::Ballot;
@@ -84,7 +84,7 @@ impl FakeMaster {
 
     /// Accepts the next agent that registers.
     pub async fn registered(&mut self) -> Connection {
-        let (stream, _) = timeout(PATIENCE, self.listener.accept())
+        let (stream, _) = timeout(WAIT_TIMEOUT, self.listener.accept())
             .await
             .expect("an agent comes")
             .unwrap();
@@ -102,13 +102,13 @@ impl FakeMaster {
             reported: None,
             seen: Vec::new(),
         };
-        match connection.hear().await {
+        match connection.receive().await {
             ToMaster::Register { .. } => {
                 let agent_id = AgentId::new("agent-1").unwrap();
                 let answer = ToAgent::Registered {
                     agent_id,
                     ballot,
-                    ping_timeout: PATIENCE,
+                    ping_timeout: WAIT_TIMEOUT,
                     cluster: 0,
                 };
                 connection.say(answer).await;
@@ -117,7 +117,7 @@ impl FakeMaster {
                 connection.reported = Some(report);
                 let answer = ToAgent::Reregistered {
                     ballot,
-                    ping_timeout: PATIENCE,
+                    ping_timeout: WAIT_TIMEOUT,
                     cluster: 0,
                     reconcile: Vec::new(),
                 };
@@ -138,9 +138,12 @@ impl Connection {
     }
 
     /// Receives the next message.
-    pub async fn hear(&mut self) -> ToMaster {
-        let heard = timeout(PATIENCE, self.reader.next()).await;
-        heard.expect("the agent speaks").unwrap().expect("it stays")
+    pub async fn receive(&mut self) -> ToMaster {
+        let callback_lines = timeout(WAIT_TIMEOUT, self.reader.next()).await;
+        callback_lines
+            .expect("the agent speaks")
+            .unwrap()
+            .expect("it stays")
     }
 
     /// Launches tasks.
@@ -155,7 +158,7 @@ impl Connection {
             user: String::new(),
             name: String::from("test"),
             roles: vec![Role::any()],
-            failover_timeout: PATIENCE,
+            failover_timeout: WAIT_TIMEOUT,
             checkpoint: true,
             capabilities: Capabilities::default(),
             principal: None,
@@ -184,7 +187,7 @@ impl Connection {
                 assert_eq!(status.state, state, "{status:?}");
                 return Arc::clone(status);
             }
-            let ToMaster::Update(update) = self.hear().await else {
+            let ToMaster::Update(update) = self.receive().await else {
                 continue;
             };
             self.seen.push(Arc::clone(&update.status));

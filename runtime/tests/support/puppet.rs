@@ -24,12 +24,13 @@ pub fn framework(cluster: &SecureCluster, role: &str) -> Framework {
     Framework::subscribe_as(&cluster.operator(), cluster.master(), &info)
 }
 
-/// A command task that obeys.
+/// A command task that runs the lines that the test sends.
 pub fn command_task(name: &str) -> Value {
     task(name, OBEYS, &little())
 }
 
-/// A task with an executor of the same name that obeys. It does not subscribe by itself.
+/// A task with an executor of the same name that runs the lines that the test sends. It does not
+/// subscribe automatically.
 pub fn executor_task(name: &str) -> Value {
     let id = json!({ "value": name });
     let executor =
@@ -46,7 +47,7 @@ pub struct Puppet {
 }
 
 impl Puppet {
-    /// Launches a task, and waits until it obeys.
+    /// Launches a task, and waits until it accepts commands.
     pub fn launch(cluster: &SecureCluster, framework: &mut Framework, task: Value) -> Puppet {
         let name = task["name"].as_str().unwrap().to_owned();
         framework.launch(&[task]);
@@ -148,7 +149,7 @@ pub fn operator_call(kind: &str, part: Value) -> Value {
     call
 }
 
-/// Checks that an executor without a token speaks for itself, and not for the other one.
+/// Checks that an executor without a token can act as itself, but not as the other executor.
 pub fn speaks_only_for_itself(own: &Puppet, other: &Puppet) {
     own.subscribe("");
     assert_eq!(own.post("/api/v1/executor", &own.message(), ""), 202);

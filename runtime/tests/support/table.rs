@@ -18,6 +18,6 @@ pub fn kept(name: &str, found: &str) {
         fs::write(&path, found).unwrap();
     }
     let kept = fs::read_to_string(&path).unwrap_or_default();
-    let old = "is old: TEPUI_REWRITE=1 writes it anew";
+    let old = "is out of date: run with TEPUI_REWRITE=1 to regenerate it";
     assert_eq!(kept, found, "{} {old}", path.display());
 }

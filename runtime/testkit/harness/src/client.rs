@@ -1,9 +1,9 @@
-//! Whole requests, each on a connection of its own.
+//! HTTP clients that open a new connection for each request.
 
 use crate::http::{Connection, IN_JSON, JSON, Response};
 use crate::identity::Identity;
 use crate::network::Namespace;
-use crate::{PATIENCE, until};
+use crate::{WAIT_TIMEOUT, until};
 use serde_json::Value;
 use std::io;
 use std::time::Duration;
@@ -16,9 +16,9 @@ const REDIRECTS_MAX: usize = 5;
 pub struct Client {
     /// The namespace in which connections start; `None` for that of this process.
     pub from: Option<Namespace>,
-    /// How long a node may be silent.
+    /// The timeout for each read and write.
     pub timeout: Duration,
-    /// Its trust and its credential, which every node receives.
+    /// The CAs that the client trusts, and the credential that it sends to every node.
     pub identity: Identity,
 }
 
@@ -96,7 +96,7 @@ impl Api {
     ) -> io::Result<Connection> {
         let mut all = vec![("Content-Type", JSON), ("Connection", "close")];
         all.extend(headers.iter().filter_map(|line| line.split_once(": ")));
-        let mut connection = Connection::open(&self.0, PATIENCE)?;
+        let mut connection = Connection::open(&self.0, WAIT_TIMEOUT)?;
         connection.send(method, path, &all, body.as_bytes());
         Ok(connection)
     }

@@ -23,13 +23,13 @@ use std::time::{Duration, Instant};
 /// The pause between two checks, while waiting for a node.
 const LOOK_PAUSE: Duration = Duration::from_millis(2);
 
-/// How long a node may take to end after SIGTERM before it is killed.
+/// How long a node may take to exit after SIGTERM before it is killed.
 const END_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// How long a scheduler may take to end after the teardown of its framework.
+/// How long a scheduler may take to exit after the teardown of its framework.
 const TEARDOWN_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What a cluster consists of.
+/// The size and the settings of a cluster.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The binary.
@@ -152,10 +152,10 @@ impl Cluster {
         writeln!(stdin.ok_or(io::ErrorKind::NotFound)?, "{more}")
     }
 
-    /// Ends a scheduler's framework with all its tasks, and waits for the scheduler's end.
+    /// Tears down a scheduler's framework with all its tasks, and waits for the scheduler to exit.
     ///
     /// # Errors
-    /// When it does not end in time.
+    /// When the scheduler does not exit in time.
     pub async fn teardown(&mut self, scheduler: usize) -> Result<(), String> {
         let name = self.name(scheduler).to_owned();
         let running = self
@@ -216,10 +216,10 @@ impl Cluster {
         Ok(at)
     }
 
-    /// Sends a signal: SIGSTOP pauses a node, SIGCONT lets it run on.
+    /// Sends a signal: SIGSTOP pauses a node, and SIGCONT resumes it.
     ///
     /// # Errors
-    /// When the node does not run.
+    /// When the node is not running.
     pub fn signal(&self, index: usize, signal: Signal) -> io::Result<Instant> {
         let pid = self.pid(index).ok_or(io::ErrorKind::NotFound)?;
         let at = Instant::now();
@@ -227,10 +227,10 @@ impl Cluster {
         Ok(at)
     }
 
-    /// Sends SIGTERM, and waits for the node to end. A node that does not end in time is killed.
+    /// Sends SIGTERM, and waits for the node to exit. A node that does not exit in time is killed.
     ///
     /// # Errors
-    /// When the node does not run, or had to be killed.
+    /// When the node is not running, or had to be killed.
     pub fn stop(&mut self, index: usize) -> io::Result<()> {
         // A paused process only receives the signal once it is continued.
         self.signal(index, Signal::SIGTERM)?;
@@ -249,10 +249,10 @@ impl Cluster {
         Ok(())
     }
 
-    /// How a node's process ended; `None` if it has not ended by itself.
+    /// The exit status of a node's process, or `None` unless it has exited on its own.
     ///
     /// # Errors
-    /// When the host does not report it.
+    /// When the status cannot be queried.
     pub fn ended(&mut self, index: usize) -> io::Result<Option<ExitStatus>> {
         let Ok(running) = self.running(index) else {
             return Ok(None);
@@ -338,7 +338,7 @@ impl Cluster {
         self.ask(index, "/metrics/snapshot").await
     }
 
-    /// The node's response as JSON, if it runs and answers with 200.
+    /// The node's response as JSON, if the node is running and returns 200.
     pub async fn ask(&self, index: usize, path: &str) -> Option<Value> {
         self.pid(index)?;
         let response = self.client.get(self.address(index), path).await.ok()?;
@@ -360,10 +360,10 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        // Stop the agents before the masters, so that they end their tasks.
+        // Stop the agents before the masters, so that the agents stop their tasks.
         for index in (0..self.nodes.len()).rev() {
             if self.pid(index).is_some() {
-                // Errors do not matter here: the node may have ended already, and if it hangs, it
+                // Errors do not matter here: the node may have exited already, and if it hangs, it
                 // was killed.
                 let _ = self.stop(index);
             }

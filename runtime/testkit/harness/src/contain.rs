@@ -1,5 +1,5 @@
-//! Makes sure that nothing outlives a program. The program runs in process and mount namespaces of
-//! its own. When their first process ends, the kernel ends all others and removes all mounts,
+//! Makes sure that nothing outlives a program. The program runs in its own process and mount
+//! namespaces. When their first process exits, the kernel kills all others and removes all mounts,
 //! whatever happened to the program.
 //!
 //! The program runs as three processes: the one that was started waits, the first one within the
@@ -20,15 +20,15 @@ use tokio::signal::unix::{SignalKind, signal};
 /// first one does not have it.
 const STAGE: &str = "TEPUI_FAULTS_STAGE";
 
-/// This environment variable has the directory of [`contain_with_directory`].
+/// The environment variable that contains the directory of [`contain_with_directory`].
 const DIRECTORY: &str = "TEPUI_FAULTS_FOLDER";
 
-/// Which process continues.
+/// Whether the calling process should do the work or exit.
 #[derive(Debug)]
 pub enum Contained {
     /// This process does the work.
     Go,
-    /// The work is done: another process did it, and ended with this exit code.
+    /// Another process did the work, and exited with this code.
     Over(ExitCode),
 }
 
@@ -108,11 +108,11 @@ fn run_and_wait(stage: &str, directory: Option<&Path>) -> io::Result<ExitCode> {
         let _handlers = (outlive(SignalKind::hangup())?, outlive(SignalKind::quit())?);
         loop {
             tokio::select! {
-                // A program that handles signals would take a second one for a second Ctrl-C.
+                // A program that handles signals would treat a forwarded SIGINT as a second Ctrl-C.
                 _ = interrupt.recv() => if directory.is_some() {
                     let _ = kill(child, Signal::SIGINT);
                 },
-                // An error only means that the child has just ended.
+                // An error only means that the child has just exited.
                 _ = terminate.recv() => drop(kill(child, Signal::SIGTERM)),
                 _ = ended.recv() => {
                     if let Some(code) = collect(child)? {
@@ -124,14 +124,14 @@ fn run_and_wait(stage: &str, directory: Option<&Path>) -> io::Result<ExitCode> {
     })
 }
 
-/// Reaps all children that have ended: the first process of a namespace adopts orphans.
+/// Reaps all children that have exited: the first process of a namespace adopts orphans.
 fn collect(child: Pid) -> io::Result<Option<ExitCode>> {
     loop {
         let status = waitpid(None, Some(WaitPidFlag::WNOHANG))?;
         if status.pid() == Some(child) {
             return Ok(Some(match status {
                 WaitStatus::Exited(_, code) => ExitCode::from(u8::try_from(code).unwrap_or(1)),
-                // As shells report it.
+                // Use the exit code that shells report for a signal.
                 WaitStatus::Signaled(_, signal, _) => ExitCode::from(128 + signal as u8),
                 _ => ExitCode::FAILURE,
             }));

@@ -1,7 +1,7 @@
 //! A client of Mesos' v1 scheduler API: one connection for events, and others for calls.
 //! [`Subscription`] and [`Calls`] carry bytes in any codec, and serve executors too.
 
-use crate::PATIENCE;
+use crate::WAIT_TIMEOUT;
 use crate::http::{Connection, JSON, Response, read_record, request_head};
 use crate::identity::{Identity, Socket};
 use serde_json::{Value, json};
@@ -48,7 +48,7 @@ impl Endpoint {
     }
 
     fn connect(&self) -> io::Result<Connection> {
-        Connection::open_as(&self.identity, &self.address, PATIENCE)
+        Connection::open_as(&self.identity, &self.address, WAIT_TIMEOUT)
     }
 
     /// Sends a call on a new connection.
@@ -261,7 +261,7 @@ impl Framework {
 
 impl Drop for Framework {
     fn drop(&mut self) {
-        // This ends the thread that reads. The connection may be closed already.
+        // This stops the reader thread. The connection may be closed already.
         let _ = self.events.shutdown(Shutdown::Both);
     }
 }

@@ -1,6 +1,6 @@
 //! Identities for nodes that are started one by one, from `tepui init` and `tepui join`.
 
-use crate::PATIENCE;
+use crate::WAIT_TIMEOUT;
 use crate::client::Client;
 use crate::identity::{Identity, saved_token};
 use crate::network::Namespace;
@@ -11,21 +11,21 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// The hosts of a secure cluster. Their directories are apart from the nodes' work directories, so
-/// a node keeps its identity when its disk is emptied.
+/// The hosts of a secure cluster. Their directories are separate from the nodes' work directories,
+/// so a node keeps its identity when its disk is emptied.
 #[derive(Clone, Debug)]
 pub struct Hosts {
     binary: PathBuf,
     directory: PathBuf,
     /// The address of the first master.
     first: String,
-    /// Has the operator's token.
+    /// A client that sends the operator's token.
     pub client: Client,
 }
 
 impl Hosts {
-    /// Founds a cluster in `directory`, whose first master, the host 0, will listen at `address`,
-    /// in the namespace `at`. `flags` are more flags of `tepui init`.
+    /// Creates a cluster in `directory`. Its first master, host 0, will listen at `address` in the
+    /// namespace `at`. `flags` are extra flags for `tepui init`.
     pub fn found(
         (binary, directory): (&Path, &Path),
         (address, at): (&str, Option<&Namespace>),
@@ -63,7 +63,7 @@ impl Hosts {
         run(join.arg(&self.first), at)
     }
 
-    /// Makes a master that runs a member.
+    /// Adds a running master to the cluster's membership.
     pub fn add_master(&self, id: usize, address: &str) -> io::Result<()> {
         let add = json!({ "add": { "id": id, "address": address } });
         self.post("/masters", &add, |reply| reply["state"] == "done")
@@ -78,7 +78,7 @@ impl Hosts {
                 Ok(answer) if answer.status == 200 && holds(&answer.json()) => {
                     return Ok(answer.json());
                 }
-                answer if start.elapsed() > PATIENCE => {
+                answer if start.elapsed() > WAIT_TIMEOUT => {
                     return Err(io::Error::other(format!("{path}: {}", answer?.text())));
                 }
                 _ => std::thread::sleep(Duration::from_millis(20)),
@@ -123,7 +123,7 @@ impl Hosts {
         self.directory.join("operator.token")
     }
 
-    /// The file with the authority's certificate.
+    /// The file with the CA certificate.
     #[must_use]
     pub fn authority_file(&self) -> PathBuf {
         self.security_dir(0).join("authority.crt")

@@ -161,7 +161,7 @@ pub fn request_head(
     }
 }
 
-/// A connection to a server. It can carry one request after the other.
+/// A connection to a server. It can be reused for sequential requests.
 #[derive(Debug)]
 pub struct Connection {
     address: String,

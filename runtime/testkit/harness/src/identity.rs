@@ -1,6 +1,6 @@
 //! How a client reaches a secure cluster: with TLS or without, and with which credential.
 
-use crate::PATIENCE;
+use crate::WAIT_TIMEOUT;
 use crate::http::{Connection, Headers, IN_JSON, Response};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 /// What a client trusts and what it sends. The default is plain HTTP without a credential.
 ///
-/// Servers are verified as curl does it: by the authority, and by the address in the certificate.
+/// Servers are verified as curl does it: by the CA, and by the address in the certificate.
 #[derive(Clone, Default)]
 pub struct Identity {
     tls: Option<Arc<ClientConfig>>,
@@ -38,7 +38,7 @@ impl Identity {
         // Deprecated for its lack of post-quantum algorithms, which the servers lack too.
         #[allow(deprecated)]
         let mut provider = rustls::crypto::ring::default_provider();
-        // As curl and browsers choose.
+        // Use the key exchange that curl and browsers choose.
         provider.kx_groups = vec![rustls::crypto::ring::kx_group::X25519];
         let builder = ClientConfig::builder_with_provider(Arc::new(provider));
         let builder = builder
@@ -85,7 +85,7 @@ impl Identity {
         headers: Headers<'_>,
         body: &[u8],
     ) -> Response {
-        let opened = Connection::open_as(self, address, PATIENCE);
+        let opened = Connection::open_as(self, address, WAIT_TIMEOUT);
         let response = opened.and_then(|mut it| it.ask(method, path, headers, body));
         response.unwrap_or_else(|error| Response {
             body: error.to_string().into_bytes(),

@@ -210,7 +210,7 @@ impl Tasks {
         }
     }
 
-    /// How many have not ended.
+    /// The number of tasks that are not terminal.
     #[must_use]
     pub fn live(&self) -> usize {
         self.all.values().filter(|task| task.end.is_none()).count()

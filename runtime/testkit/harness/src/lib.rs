@@ -17,10 +17,10 @@ pub mod ports;
 
 use std::time::{Duration, Instant};
 
-/// Generous: the host may be busy with something else.
-pub const PATIENCE: Duration = Duration::from_secs(120);
+/// The default timeout. It is generous, because the host may be busy.
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Calls `ask` until it returns a value. Panics after [`PATIENCE`].
+/// Calls `ask` until it returns a value. Panics after [`WAIT_TIMEOUT`].
 #[track_caller]
 pub fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     let start = Instant::now();
@@ -28,7 +28,10 @@ pub fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
         if let Some(answer) = ask() {
             return answer;
         }
-        assert!(start.elapsed() < PATIENCE, "waited in vain until {what}");
+        assert!(
+            start.elapsed() < WAIT_TIMEOUT,
+            "timed out waiting until  {what}"
+        );
         std::thread::sleep(Duration::from_millis(10));
     }
 }

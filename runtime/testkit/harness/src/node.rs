@@ -10,10 +10,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
-/// A process that is killed when this value is dropped. A test that fails shows its log.
+/// A process that is killed when this value is dropped. If the test fails, the log is printed.
 #[derive(Debug)]
 pub struct Running {
-    /// Its id and its pipes.
+    /// The child process.
     pub child: Child,
     /// The file to which its standard error is appended.
     pub log: PathBuf,
@@ -35,7 +35,7 @@ impl Running {
 
     /// Sends SIGKILL, and waits until the process is gone.
     pub fn kill(&mut self) {
-        // It may have ended already.
+        // The process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -45,13 +45,13 @@ impl Running {
         kill(Pid::from_raw(self.child.id().cast_signed()), signal).expect("the process exists");
     }
 
-    /// Waits until the process ends, and returns its exit code; -1 after a signal.
+    /// Waits until the process exits, and returns its exit code, or -1 if a signal killed it.
     pub fn wait(&mut self) -> i32 {
         let status = until("the process ends", || self.child.try_wait().ok()?);
         status.code().unwrap_or(-1)
     }
 
-    /// What it logged.
+    /// The contents of the process's log.
     #[must_use]
     pub fn log_text(&self) -> String {
         fs::read_to_string(&self.log).unwrap_or_default()
@@ -70,15 +70,16 @@ impl Drop for Running {
 /// A master, an agent or a scheduler, which can be killed and started again.
 #[derive(Debug)]
 pub struct Node {
-    /// Its HTTP port.
+    /// The node's HTTP API.
     pub api: Api,
-    /// What the next start runs.
+    /// The command that the next start runs.
     pub command: Command,
     /// The network in which it runs; `None` for that of the calling thread.
     pub namespace: Option<Namespace>,
     /// Its directory, which need not exist.
     pub work_dir: PathBuf,
-    /// The log of all its processes. At first it is beside the directory.
+    /// The log file, shared by all of the node's processes. By default it is next to the work
+    /// directory.
     pub log: PathBuf,
     /// `None` before the start, and after [`Node::kill`] or [`Node::wait`].
     pub running: Option<Running>,
@@ -107,7 +108,7 @@ impl Node {
         Node::new(command, address, work_dir)
     }
 
-    /// Starts the process. One that still runs is killed first.
+    /// Starts the process. If the previous process is still running, it is killed first.
     pub fn try_start(&mut self) -> io::Result<()> {
         self.kill();
         let mut start = || Running::try_start(&mut self.command, &self.log);
@@ -133,7 +134,7 @@ impl Node {
         self.running.as_ref().expect("it runs").signal(signal);
     }
 
-    /// Waits until the process ends, and returns its exit code.
+    /// Waits until the process exits, and returns its exit code.
     pub fn wait(&mut self) -> i32 {
         self.running.take().expect("it runs").wait()
     }
@@ -144,7 +145,7 @@ impl Node {
         Some(self.running.as_ref()?.child.id())
     }
 
-    /// What all its processes logged.
+    /// The contents of the node's log.
     #[must_use]
     pub fn log_text(&self) -> String {
         fs::read_to_string(&self.log).unwrap_or_default()

@@ -1,8 +1,8 @@
-//! Runs many containers of all kinds, and kills at random what belongs to them: tasks, programs,
-//! the processes that attend them, keepers, the agent and Docker Engine.
+//! Runs many containers of all kinds, and randomly kills tasks, their programs and helper
+//! processes, watchdogs, the agent and Docker Engine.
 //!
-//! Afterwards each task must have ended in one state that fits what happened to it ([`trial`]), and
-//! nothing may be left: no process, mount, cgroup, network, firewall rule or file.
+//! Afterwards each task must be in one terminal state that matches what happened to it ([`trial`]),
+//! and nothing may be left: no process, mount, cgroup, network, firewall rule or file.
 
 pub mod plan;
 mod scene;
@@ -22,8 +22,8 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 use trial::{Event, Trial};
 
-/// How long nothing may happen before the tasks that have not ended are lost.
-const PATIENCE: Duration = Duration::from_secs(90);
+/// After this long without an event, the unfinished tasks count as lost.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// What to run.
 #[derive(Clone, Debug)]
@@ -49,7 +49,7 @@ pub struct Outcome {
     pub without_engine: usize,
     /// How many tasks ended in each state.
     pub ends: BTreeMap<String, usize>,
-    /// How often each part was killed.
+    /// How often each kind of process was killed.
     pub kills: BTreeMap<String, usize>,
     /// The kinds of containers that this host does not allow, with the reason.
     pub left_out: Vec<String>,
@@ -88,12 +88,13 @@ struct Run<'a> {
     /// The number of the next draft.
     next: u64,
     due: BTreeMap<(Instant, u64), Due>,
-    /// How many keepers, agents and engines were to be killed so far.
+    /// How many kills of the watchdog, the agent and the engine have been due so far.
     turns: [usize; 3],
     is_agent_away: bool,
     /// Whether Docker Engine has not answered since it was killed.
     may_lack_engine: bool,
-    /// For each framework: whether no task has run that it launched since the agent was killed.
+    /// For each framework, whether its offers may predate the last kill of the agent. That holds
+    /// until a task that it launched since then has run.
     may_be_stale: [bool; 2],
     outcome: Outcome,
 }
@@ -130,7 +131,7 @@ impl Run<'_> {
     fn start(options: &Options) -> Result<Run<'_>, String> {
         let scene = Scene::start(&options.binary, &options.directory)?;
         let (sender, events) = channel();
-        // The tasks of the first one outlive the agent's process.
+        // The tasks of the first framework survive an agent restart.
         let subscribe = |(number, checkpoint)| {
             Framework::subscribe(&scene.master(), number, checkpoint, sender.clone())
         };
@@ -163,7 +164,9 @@ impl Run<'_> {
         while self.trials.len() < self.options.containers || self.live > 0 {
             self.act().map_err(|error| error.to_string())?;
             let next = self.due.keys().next().map(|(at, _)| *at);
-            let rest = next.map_or(PATIENCE, |at| at.saturating_duration_since(Instant::now()));
+            let rest = next.map_or(WAIT_TIMEOUT, |at| {
+                at.saturating_duration_since(Instant::now())
+            });
             match self
                 .events
                 .recv_timeout(rest.min(Duration::from_millis(200)))
@@ -179,7 +182,7 @@ impl Run<'_> {
                     return Err(String::from("the master is gone"));
                 }
             }
-            if last.elapsed() > PATIENCE {
+            if last.elapsed() > WAIT_TIMEOUT {
                 return Err(self.lost());
             }
         }
@@ -215,10 +218,10 @@ impl Run<'_> {
         done.map_err(|error| error.to_string())
     }
 
-    /// Launches tasks on an offer, as long as there may be more.
+    /// Launches tasks on an offer, unless the limit on tasks is reached.
     fn answer(&mut self, framework: usize, offer: &Value) -> std::io::Result<()> {
         let mut operations = Vec::new();
-        // What single tasks have freed may be offered on its own, and is too little.
+        // The resources that one task frees may be offered separately, and are then too few.
         let mut resources = offer["resources"].as_array().into_iter().flatten();
         let is_large = resources
             .any(|item| item["name"] == "cpus" && item["scalar"]["value"].as_f64() > Some(10.0));
@@ -227,7 +230,7 @@ impl Run<'_> {
             && self.trials.len() < self.options.containers
         {
             let drafts = draw((self.options.seed, self.next), &self.scene.allowed);
-            // One task of eight ends with its agent.
+            // One task in eight uses the framework without checkpointing, and dies with its agent.
             if (self.next % 8 == 7) != (framework == 1) {
                 // The other framework launches it with its next offer.
                 break;
@@ -331,7 +334,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Compares each task's end with what happened to it.
+    /// Checks each task's terminal state against what happened to it.
     fn judge(&mut self) {
         let mut groups: BTreeMap<&str, Vec<&Trial>> = BTreeMap::new();
         for trial in self.trials.values() {

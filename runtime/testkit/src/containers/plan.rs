@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// The most tasks of a group.
+/// The maximum number of tasks in a group.
 const GROUP_MAX: u64 = 3;
 
 /// How a task is run.
@@ -25,7 +25,7 @@ pub enum Kind {
     Docker,
 }
 
-/// What is killed of a single container.
+/// Which part of a container is killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Victim {
@@ -63,8 +63,8 @@ pub struct Draft {
     hides: bool,
     /// Whether it ignores SIGTERM.
     stubborn: bool,
-    /// What is killed of it, and when. The time of [`Victim::Task`] counts from the launch, the
-    /// others from the moment at which it runs.
+    /// Which part of the task is killed, and when. For [`Victim::Task`] the time counts from the
+    /// launch, and otherwise from when the task starts running.
     pub strike: Option<(Victim, Duration)>,
 }
 
@@ -89,7 +89,7 @@ pub fn draw((seed, number): (u64, u64), allowed: &Allowed) -> Vec<Draft> {
 
 fn draft(kind: Kind, random: &mut Random) -> Draft {
     let victims = match kind {
-        // Its supervisor belongs to the engine.
+        // The supervisor of a Docker container belongs to the engine.
         Kind::Docker => &[Victim::Task, Victim::Program, Victim::Init][..],
         _ => &[
             Victim::Task,
@@ -133,7 +133,7 @@ impl Draft {
         task
     }
 
-    /// The output and the file [`PROGRESS`] show how far the program came.
+    /// The task's shell command. Its output and the file [`PROGRESS`] show how far it got.
     fn line(&self) -> String {
         let trap = if self.stubborn { "trap '' TERM; " } else { "" };
         let hidden = if self.hides {

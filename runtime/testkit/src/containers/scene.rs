@@ -17,8 +17,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// How long processes may take to start or to end.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// How long processes may take to start or to exit.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The addresses of containers with a network of their own.
 const SUBNET: &str = "10.98.0.";
@@ -94,7 +94,7 @@ impl Scene {
         scene.add_network().map_err(|error| error.to_string())?;
         let text = |path: &str| directory.join(path).display().to_string();
         let mut agent_flags = vec![
-            // The sandboxes tell what ran. Keep them on a disk that is nearly full, too.
+            // The sandboxes record what ran, so keep them even if the disk is nearly full.
             String::from("--gc_disk_headroom=0"),
             format!("--cgroups_root={}", scene.groups),
             format!("--runtime_dir={}", text("run")),
@@ -172,7 +172,7 @@ impl Scene {
             .build();
         let runtime = runtime.map_err(|error| error.to_string())?;
         let cluster = self.cluster().map_err(|error| error.to_string())?;
-        runtime.block_on(cluster.wait_for_all_agents(PATIENCE))
+        runtime.block_on(cluster.wait_for_all_agents(WAIT_TIMEOUT))
     }
 
     /// The master's address.
@@ -200,20 +200,20 @@ impl Scene {
         self.cluster()?.restart(AGENT)
     }
 
-    /// Whether the agent has ended by itself.
+    /// Whether the agent has exited unexpectedly.
     ///
     /// # Errors
-    /// When the host does not report it.
+    /// When its status cannot be queried.
     pub fn has_agent_failed(&mut self) -> io::Result<bool> {
         Ok(self.cluster()?.ended(AGENT)?.is_some())
     }
 
-    /// Kills the keeper, if one runs. Returns whether one did.
+    /// Kills the watchdog. Returns whether one was running.
     ///
     /// # Errors
     /// When `/proc` cannot be read.
-    pub fn kill_keeper(&self) -> io::Result<bool> {
-        strike::kill_keeper(&self.directory.join("run"))
+    pub fn kill_watchdog(&self) -> io::Result<bool> {
+        strike::kill_watchdog(&self.directory.join("run"))
     }
 
     /// Kills Docker Engine, if it runs. It is started again at once. Returns whether it ran.
@@ -240,7 +240,7 @@ impl Scene {
             .into_iter()
             .flatten()
             .flatten();
-        // The link to the latest one is not a directory.
+        // Skip the link to the latest run.
         let runs = runs.filter(|run| run.file_type().is_ok_and(|kind| kind.is_dir()));
         let outputs = runs.filter_map(|run| {
             let directory = match id == trial.executor {
@@ -252,11 +252,11 @@ impl Scene {
         outputs.collect()
     }
 
-    /// Waits until nothing is left of all containers, while the agent still runs. Then ends the
-    /// cluster, and waits until nothing is left of it either.
+    /// Waits until nothing is left of the containers, while the agent is still running. Then stops
+    /// the cluster, and waits until nothing is left of it either.
     ///
     /// # Errors
-    /// Says what is left.
+    /// Lists what is left.
     pub fn finish(&mut self) -> Result<(), String> {
         until_nothing(|| self.left_of_containers())?;
         self.cluster = None;
@@ -280,7 +280,8 @@ impl Scene {
                 .file_name()
                 .and_then(|name| name.to_str())
                 .unwrap_or_default();
-            // Groups have files of the kernel. Addresses have files of the plugin.
+            // Cgroup directories contain files of the kernel, and address directories contain files
+            // of the plugin.
             match path.starts_with("/sys") {
                 true => path.is_dir(),
                 false => name != "lock" && !name.starts_with("last_reserved"),
@@ -337,7 +338,7 @@ fn until_nothing(look: impl Fn() -> Vec<String>) -> Result<(), String> {
         if left.is_empty() {
             return Ok(());
         }
-        if start.elapsed() > PATIENCE {
+        if start.elapsed() > WAIT_TIMEOUT {
             return Err(left.join("\n"));
         }
         std::thread::sleep(Duration::from_millis(50));

@@ -1,4 +1,4 @@
-//! Kills processes of a container, and the keeper of an agent.
+//! Kills processes of a container, and the watchdog of an agent.
 
 use super::plan::Victim;
 use crate::left::processes_with;
@@ -7,7 +7,7 @@ use nix::unistd::Pid;
 use std::path::Path;
 use std::{fs, io};
 
-/// Sends SIGKILL to a process of a container. False if it has ended already.
+/// Sends SIGKILL to a process of a container. Returns false if it has already exited.
 ///
 /// # Errors
 /// When `/proc` cannot be read.
@@ -18,26 +18,26 @@ pub fn kill_part(container: &str, victim: Victim) -> io::Result<bool> {
     Ok(found.is_some_and(|(pid, _)| end(*pid)))
 }
 
-/// Which part of a container a process is. `None` if it has ended.
+/// The role of a process in its container, or `None` if the process has exited.
 fn part(pid: u32) -> Option<Victim> {
     let name = fs::read_to_string(format!("/proc/{pid}/comm")).ok()?;
     Some(match name.trim_end() {
         "tepui-container" => Victim::Supervisor,
         "tepui-init" | "docker-init" => Victim::Init,
-        // It is about to become the program.
+        // This process is about to execute the program.
         "tepui-starter" | "tepui" => return None,
         _ => Victim::Program,
     })
 }
 
-/// Kills the process that ends the containers of an agent if the agent is gone. `directory` is its
-/// `--runtime_dir`. False if there is none at the moment.
+/// Kills the watchdog, which stops an agent's containers once the agent is gone. `directory` is the
+/// agent's `--runtime_dir`. Returns false if no watchdog is running.
 ///
 /// # Errors
 /// When `/proc` cannot be read.
-pub fn kill_keeper(directory: &Path) -> io::Result<bool> {
-    let keepers = processes_with("keeper")?.into_iter();
-    let mut own = keepers.filter(|(pid, line)| {
+pub fn kill_watchdog(directory: &Path) -> io::Result<bool> {
+    let watchdogs = processes_with("keeper")?.into_iter();
+    let mut own = watchdogs.filter(|(pid, line)| {
         let within = fs::read_link(format!("/proc/{pid}/cwd"));
         line.starts_with("tepui keeper") && within.is_ok_and(|path| path.starts_with(directory))
     });

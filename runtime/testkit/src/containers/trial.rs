@@ -1,4 +1,4 @@
-//! The life of one task, and whether its end fits what happened to it.
+//! The history of one task, and whether its terminal state is consistent with that history.
 
 use super::plan::{BEGUN, DONE, Draft, Kind, Victim};
 use std::collections::BTreeSet;
@@ -70,13 +70,13 @@ impl Trial {
     /// # Errors
     /// When the task had ended with another one.
     pub fn note(&mut self, state: &str, message: &str) -> Result<(), String> {
-        let former = self.end().map(str::to_owned);
+        let previous = self.end().map(str::to_owned);
         self.states.push((state.to_owned(), message.to_owned()));
         // The master answers a kill in this way if it has dropped the task meanwhile.
         let answers_kill = state == "TASK_UNKNOWN" && self.suffered(Event::Killed(Victim::Task));
-        match former {
-            Some(former) if former == "TASK_DROPPED" && answers_kill => Ok(()),
-            Some(former) if former != state => Err(format!("it was {former}, then {state}")),
+        match previous {
+            Some(previous) if previous == "TASK_DROPPED" && answers_kill => Ok(()),
+            Some(previous) if previous != state => Err(format!("it was {previous}, then {state}")),
             _ => Ok(()),
         }
     }
@@ -101,7 +101,7 @@ impl Trial {
             .iter()
             .any(|event| matches!(event, Event::Killed(_)));
         let code = self.draft.code;
-        // An executor ends its whole group if one task fails.
+        // An executor kills its whole group if one task fails.
         let in_bad_group = others
             .iter()
             .any(|other| other.draft.code != 0 || other.end() != Some("TASK_FINISHED"));
@@ -112,11 +112,11 @@ impl Trial {
         // The engine's output passes through processes that may have been killed. Lines may be
         // missing then, but none may be repeated.
         let may_lack_lines = by_engine || own && self.draft.kind == Kind::Docker;
-        let is_output_right = match may_lack_lines {
+        let is_output_correct = match may_lack_lines {
             true => output.lines().count() <= progress.lines().count(),
             false => output == progress,
         };
-        if is_complete && !is_output_right {
+        if is_complete && !is_output_correct {
             return Err(String::from("its output is wrong"));
         }
         let fits = match end.as_str() {
@@ -129,7 +129,7 @@ impl Trial {
                 (code != 0 && is_complete) || own || by_engine || lacked_engine || ended_with_agent
             }
             "TASK_KILLED" => self.suffered(Event::Killed(Victim::Task)) || in_bad_group,
-            // The agent may never have received the task, or have ended it with itself.
+            // The agent may never have received the task, or the task may have died with the agent.
             "TASK_LOST" | "TASK_DROPPED" | "TASK_GONE" => {
                 // The second message means that the master had not noticed the kill yet.
                 let is_refused = message.starts_with("Task launched with invalid offers")

@@ -1,5 +1,5 @@
-//! Kills what is due: single parts of containers after some time, and the processes that all
-//! containers share after some launches.
+//! Performs the scheduled kills: parts of single containers after a delay, and shared processes
+//! after a number of launches.
 
 use super::plan::Victim;
 use super::trial::{Event, Trial};
@@ -8,8 +8,8 @@ use serde_json::json;
 use std::io;
 use std::time::{Duration, Instant};
 
-/// After how many launched containers the next keeper, agent or engine is killed.
-const KEEPER_EVERY: usize = 90;
+/// The number of launches between two kills of the watchdog, the agent or the engine.
+const WATCHDOG_EVERY: usize = 90;
 const AGENT_EVERY: usize = 130;
 const ENGINE_EVERY: usize = 270;
 
@@ -22,7 +22,7 @@ impl Run<'_> {
         self.due.insert((Instant::now() + after, number), what);
     }
 
-    /// Does what is due.
+    /// Performs the actions that are due.
     pub(super) fn act(&mut self) -> io::Result<()> {
         while let Some(first) = self.due.first_entry()
             && first.key().0 <= Instant::now()
@@ -36,7 +36,7 @@ impl Run<'_> {
             }
         }
         if !self.is_agent_away && self.scene.has_agent_failed()? {
-            return Err(io::Error::other("the agent ended by itself"));
+            return Err(io::Error::other("the agent exited unexpectedly"));
         }
         Ok(())
     }
@@ -70,13 +70,13 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Kills a keeper, the agent or Docker Engine after a number of launches.
+    /// Kills the watchdog, the agent or Docker Engine after a number of launches.
     pub(super) fn kill_by_turns(&mut self) -> io::Result<()> {
         let launched = self.trials.len();
         let due = |turns: usize, every: usize| launched / every > turns;
-        if due(self.turns[0], KEEPER_EVERY) {
+        if due(self.turns[0], WATCHDOG_EVERY) {
             self.turns[0] += 1;
-            let killed = self.scene.kill_keeper()?;
+            let killed = self.scene.kill_watchdog()?;
             *self
                 .outcome
                 .kills

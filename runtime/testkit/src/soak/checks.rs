@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 /// How long the cluster may take to recover once all faults are over. This is long, because the
 /// host may be busy with other work.
-pub const PATIENCE: Duration = Duration::from_secs(120);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// How many files a node of a small cluster may have open.
 const FILES_MAX: u64 = 400;
@@ -20,17 +20,17 @@ const FILES_MAX: u64 = 400;
 /// How much resident memory a node of a small cluster may use, in KiB.
 const RESIDENT_MAX: u64 = 400 << 10;
 
-/// A broken promise.
+/// A violated guarantee.
 #[derive(Clone, Debug, Serialize)]
 pub struct Failure {
-    /// What was promised.
+    /// The guarantee.
     pub promised: String,
     /// What was seen instead.
     pub seen: String,
 }
 
 impl Failure {
-    /// Creates a failure from what was promised and what was seen instead.
+    /// Creates a failure from a guarantee and what was observed instead.
     #[must_use]
     pub fn new(promised: &str, seen: &str) -> Failure {
         Failure {
@@ -41,7 +41,8 @@ impl Failure {
 
     /// Creates a failure for an error of the test itself, not of the cluster.
     #[must_use]
-    #[allow(clippy::needless_pass_by_value)] // Functions take it as it is: `map_err(harness)`.
+    // Taken by value, so that callers can write `map_err(harness)`.
+    #[allow(clippy::needless_pass_by_value)]
     pub fn harness(why: impl ToString) -> Failure {
         Failure::new("the harness can read what it needs", &why.to_string())
     }
@@ -55,10 +56,10 @@ pub struct Usages {
 }
 
 /// Waits until the cluster has recovered from a round, then checks everything that can be checked
-/// while it works.
+/// while it is running.
 ///
 /// # Errors
-/// The first broken promise.
+/// The first violated guarantee.
 pub async fn after_round(
     scene: &mut Scene,
     work: &mut Work,
@@ -68,18 +69,18 @@ pub async fn after_round(
     let cluster = &mut scene.cluster;
     for node in 0..cluster.nodes() {
         if let Some(status) = cluster.ended(node).map_err(Failure::harness)? {
-            let seen = format!("{} ended by itself: {status}", cluster.name(node));
+            let seen = format!("{} exited unexpectedly:  {status}", cluster.name(node));
             return Err(Failure::new("no fault of others ends a process", &seen));
         }
     }
     let recovered = |result: Result<(), String>| {
         result.map_err(|why| Failure::new("the cluster recovers once all faults are over", &why))
     };
-    let leader = cluster.wait_for_leader(PATIENCE).await;
+    let leader = cluster.wait_for_leader(WAIT_TIMEOUT).await;
     recovered(leader.map(drop))?;
-    recovered(cluster.wait_for_replicas(PATIENCE).await)?;
-    recovered(cluster.wait_for_all_agents(PATIENCE).await)?;
-    recovered(cluster.wait_for_answers(PATIENCE).await)?;
+    recovered(cluster.wait_for_replicas(WAIT_TIMEOUT).await)?;
+    recovered(cluster.wait_for_all_agents(WAIT_TIMEOUT).await)?;
+    recovered(cluster.wait_for_answers(WAIT_TIMEOUT).await)?;
     work.flows(scene).await?;
     work.check(&scene.runs)?;
     if let Some(wrong) = writers.wrong().first() {
@@ -136,7 +137,7 @@ fn usage(scene: &Scene, usages: &mut Usages) -> Result<(), Failure> {
 pub async fn at_the_end(scene: &mut Scene, written: &Written) -> Result<(), Failure> {
     let cluster = &mut scene.cluster;
     for _ in 0..cluster.masters().len() {
-        let waited = cluster.wait_for_leader(PATIENCE).await;
+        let waited = cluster.wait_for_leader(WAIT_TIMEOUT).await;
         let recovered = "a killed leader is replaced";
         let (leader, _) = waited.map_err(|why| Failure::new(recovered, &why))?;
         let checked = written.check().await;
@@ -146,10 +147,10 @@ pub async fn at_the_end(scene: &mut Scene, written: &Written) -> Result<(), Fail
             Failure::new("an acknowledged write survives", &seen)
         })?;
         cluster.kill(leader).map_err(Failure::harness)?;
-        let others = cluster.wait_for_leader_but(&[leader], PATIENCE).await;
+        let others = cluster.wait_for_leader_but(&[leader], WAIT_TIMEOUT).await;
         others.map_err(|why| Failure::new(recovered, &why))?;
         cluster.restart(leader).map_err(Failure::harness)?;
-        let level = cluster.wait_for_replicas(PATIENCE).await;
+        let level = cluster.wait_for_replicas(WAIT_TIMEOUT).await;
         level.map_err(|why| Failure::new("a restarted master catches up", &why))?;
     }
     Ok(())

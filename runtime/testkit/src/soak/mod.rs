@@ -1,8 +1,8 @@
-//! The soak test: rounds of random faults on a cluster that works all the time.
+//! The soak test: rounds of random faults on a cluster that is under constant load.
 //!
 //! While operators write to the registry and schedulers launch tasks, each round draws faults from
-//! the seed, lets them begin and end, waits until the cluster has recovered, and checks what it
-//! promises: see [`plan::survivable`] for the faults, and [`checks`] for the promises.
+//! the seed, injects and heals them, waits until the cluster has recovered, and checks its
+//! guarantees. See [`plan::survivable`] for the faults, and [`checks`] for the guarantees.
 
 pub mod checks;
 pub mod plan;
@@ -90,14 +90,14 @@ pub struct Outcome {
     pub usage: Usages,
     /// The kinds of faults that this host does not allow.
     pub left_out: Vec<String>,
-    /// What the replay of each node's flight recording has answered.
+    /// The result of replaying each node's flight recording.
     pub replays: Vec<String>,
-    /// The first promise that was broken, if any. It ends the test.
+    /// The first violated guarantee, if any. The test stops there.
     pub failure: Option<Failure>,
 }
 
-/// Runs rounds until the time is over, a promise is broken or a stop is requested. Then ends the
-/// cluster and checks that nothing is left of it. Calls `tell` for each fault when it has ended.
+/// Runs rounds until the time is up, a guarantee is violated or a stop is requested. Then stops the
+/// cluster and checks that nothing is left of it. Calls `tell` after each fault.
 ///
 /// # Errors
 /// When the cluster cannot be started, or a fault is not possible on this host.
@@ -113,7 +113,7 @@ pub async fn run(options: &Options, tell: &mut dyn FnMut(&Seen)) -> Result<Outco
     let addresses = scene.cluster.masters();
     let client = scene.cluster.client();
     let writers = Writers::start(client, &addresses, options.writers, options.seed);
-    // On a busy host, the start of the cluster could take all of a short time.
+    // On a busy host, starting the cluster could use up all of a short test's time.
     let mut round = options.first_round;
     let start = Instant::now();
     while start.elapsed() < options.time && !options.stop.load(Ordering::Relaxed) {
@@ -191,7 +191,11 @@ impl Round<'_> {
         if faults.is_empty() {
             return Err(format!("this host allows none of {}", only.join(", ")));
         }
-        let (leader, _) = self.scene.cluster.wait_for_leader(checks::PATIENCE).await?;
+        let (leader, _) = self
+            .scene
+            .cluster
+            .wait_for_leader(checks::WAIT_TIMEOUT)
+            .await?;
         let alone = faults.len() == 1;
         let ledger = self.scene.cluster.ledger(self.scene.services);
         let watch = Watch {
@@ -232,7 +236,7 @@ impl Round<'_> {
         let mut seen = Vec::new();
         for (at, step) in steps(faults) {
             while round_start.elapsed() < at && !self.options.stop.load(Ordering::Relaxed) {
-                self.work.go_on(self.scene)?;
+                self.work.top_up_all(self.scene)?;
                 let left = at.saturating_sub(round_start.elapsed());
                 tokio::time::sleep(left.min(Duration::from_millis(200))).await;
             }

@@ -14,7 +14,7 @@ const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The measurement ends after this time. The check after the round waits longer, and reports what
 /// is missing.
-const PATIENCE: Duration = Duration::from_secs(90);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// How long each part of the recovery took, in milliseconds; `None` if it did not happen.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
@@ -62,7 +62,7 @@ impl Watch<'_> {
         let mut reader = Reader::new(self.ledger);
         let mut subscribed = lost.nodes.is_empty();
         let since = |at: Instant| Some((at - start).as_secs_f64() * 1e3);
-        while start.elapsed() < PATIENCE {
+        while start.elapsed() < WAIT_TIMEOUT {
             let over = start.elapsed() > lost.lasts;
             let without = if over { &[] } else { &lost.nodes[..] };
             if let Some(metrics) = self.leader(without).await {

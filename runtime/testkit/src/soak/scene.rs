@@ -225,7 +225,7 @@ impl Scene {
                 Way::Lossy => cluster.network()?.lose(node, 0)?,
                 Way::FullDisk => {
                     self.disks[&node].free()?;
-                    // The node may have ended because it could not write.
+                    // The node may have exited because it could not write.
                     if cluster.ended(node)?.is_some() {
                         cluster.restart(node)?;
                     }

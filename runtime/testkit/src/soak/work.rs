@@ -1,7 +1,7 @@
 //! Tasks that run while faults happen: some run until the end of the test, others for one second.
 
 use super::Options;
-use super::checks::{Failure, PATIENCE};
+use super::checks::{Failure, WAIT_TIMEOUT};
 use super::scene::Scene;
 use crate::ledger::{Event, Reader, Tasks, rest};
 use std::fs;
@@ -77,8 +77,8 @@ impl Work {
     /// # Errors
     /// When they do not run in time.
     pub async fn start(scene: &mut Scene, options: &Options) -> Result<Work, String> {
-        let (leader, _) = scene.cluster.wait_for_leader(PATIENCE).await?;
-        scene.cluster.wait_for_agents(leader, PATIENCE).await?;
+        let (leader, _) = scene.cluster.wait_for_leader(WAIT_TIMEOUT).await?;
+        scene.cluster.wait_for_agents(leader, WAIT_TIMEOUT).await?;
         let mut work = Work {
             services: Launched::new(scene, scene.services),
             jobs: Launched::new(scene, scene.jobs),
@@ -86,8 +86,8 @@ impl Work {
         };
         let start = Instant::now();
         while work.services.tasks.count("TASK_RUNNING") < options.services {
-            work.go_on(scene)?;
-            if start.elapsed() > PATIENCE {
+            work.top_up_all(scene)?;
+            if start.elapsed() > WAIT_TIMEOUT {
                 let tasks = &work.services.tasks.all;
                 return Err(format!("the first tasks do not run: {tasks:?}"));
             }
@@ -100,7 +100,7 @@ impl Work {
     ///
     /// # Errors
     /// When a ledger cannot be read.
-    pub fn go_on(&mut self, scene: &mut Scene) -> Result<(), String> {
+    pub fn top_up_all(&mut self, scene: &mut Scene) -> Result<(), String> {
         self.services.top_up(scene, self.wanted)?;
         self.jobs.top_up(scene, JOBS)
     }
@@ -118,10 +118,10 @@ impl Work {
     /// When this takes too long.
     pub async fn flows(&mut self, scene: &mut Scene) -> Result<(), Failure> {
         let start = Instant::now();
-        self.go_on(scene).map_err(Failure::harness)?;
+        self.top_up_all(scene).map_err(Failure::harness)?;
         let newest = self.jobs.tasks.all.keys().next_back().cloned();
         loop {
-            self.go_on(scene).map_err(Failure::harness)?;
+            self.top_up_all(scene).map_err(Failure::harness)?;
             let mut newer = self.jobs.tasks.all.iter().rev();
             let mut newer = newer
                 .by_ref()
@@ -131,7 +131,7 @@ impl Work {
             if finished && running >= self.wanted {
                 return Ok(());
             }
-            if start.elapsed() > PATIENCE {
+            if start.elapsed() > WAIT_TIMEOUT {
                 let not_running: Vec<_> = self
                     .services
                     .tasks
@@ -144,7 +144,7 @@ impl Work {
                     &format!(
                         "after {} s: {running} of {} services run (others: {not_running:?}), \
                          new jobs have finished: {finished}",
-                        PATIENCE.as_secs(),
+                        WAIT_TIMEOUT.as_secs(),
                         self.wanted
                     ),
                 ));
@@ -204,7 +204,7 @@ impl Work {
         let start = Instant::now();
         while self.jobs.tasks.live() > 0 {
             self.jobs.catch_up().map_err(Failure::harness)?;
-            if start.elapsed() > PATIENCE {
+            if start.elapsed() > WAIT_TIMEOUT {
                 let live: Vec<_> = self
                     .jobs
                     .tasks
@@ -227,7 +227,7 @@ impl Work {
             if left.is_empty() {
                 return Ok(());
             }
-            if start.elapsed() > PATIENCE {
+            if start.elapsed() > WAIT_TIMEOUT {
                 let promise = "a teardown ends all tasks of the framework";
                 return Err(Failure::new(promise, &format!("still there: {left:?}")));
             }

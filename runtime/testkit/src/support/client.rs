@@ -1,6 +1,6 @@
 //! Requests whose responses are read piece by piece. A connection that fails is a panic.
 
-use super::PATIENCE;
+use super::WAIT_TIMEOUT;
 use crate::http::{self, Connection, Headers, IN_JSON, Response};
 use crate::identity::Identity;
 use serde_json::Value;
@@ -36,7 +36,7 @@ impl Exchange {
         headers: Headers,
         body: &[u8],
     ) -> Exchange {
-        let mut connection = Connection::open_as(who, at, PATIENCE).unwrap();
+        let mut connection = Connection::open_as(who, at, WAIT_TIMEOUT).unwrap();
         connection.send(method, path, headers, body);
         Exchange::answered(connection)
     }
@@ -54,7 +54,7 @@ impl Exchange {
         headers: Headers,
         length: Option<usize>,
     ) -> Connection {
-        let mut connection = Connection::open(address, PATIENCE).unwrap();
+        let mut connection = Connection::open(address, WAIT_TIMEOUT).unwrap();
         let headers = [&[("Connection", "close")], headers].concat();
         let head = http::request_head(address, method, path, &headers, length);
         connection.write_all(head.as_bytes()).unwrap();

@@ -16,15 +16,15 @@ const AGENT_PORTS: u16 = 50;
 /// that they are dropped first.
 #[derive(Debug)]
 pub struct Cluster {
-    /// In the order in which they were added.
+    /// The agents, in the order in which they were added.
     pub agents: Vec<Node>,
-    /// The master with the id 1 is the first.
+    /// The masters, starting with id 1.
     pub masters: Vec<Node>,
     /// More flags of the masters that [`Cluster::start_master`] starts from now on.
     pub master_flags: Vec<String>,
     /// If there is one, each node has a namespace, and the test must run in the network's hub.
     pub network: Option<Network>,
-    /// Dropped last: it ends the tasks, too.
+    /// Dropped last, because dropping it also kills the tasks.
     directory: Directory,
 }
 
@@ -293,7 +293,7 @@ impl Cluster {
         command.args(arguments).output().unwrap()
     }
 
-    /// What a command writes. It must succeed.
+    /// Runs a command that must succeed, and returns its output.
     #[track_caller]
     pub fn says(&self, master: usize, arguments: &[&str]) -> String {
         let output = self.run(master, arguments);

@@ -1,6 +1,6 @@
 //! The scheduler of a test: it launches tasks, and waits for their states.
 
-use super::PATIENCE;
+use super::WAIT_TIMEOUT;
 pub use crate::framework::amount;
 use crate::framework::{self, Endpoint, Received, acknowledgement};
 use crate::http::JSON;
@@ -80,9 +80,9 @@ impl Framework {
         }
         let start = Instant::now();
         loop {
-            let left = PATIENCE.saturating_sub(start.elapsed());
+            let left = WAIT_TIMEOUT.saturating_sub(start.elapsed());
             let event = self.events.recv_timeout(left);
-            let (_, event) = event.unwrap_or_else(|_| panic!("waited in vain for {what}"));
+            let (_, event) = event.unwrap_or_else(|_| panic!("timed out waiting for  {what}"));
             if fits(&event) {
                 return event;
             }

@@ -10,7 +10,7 @@ pub mod secure;
 pub use crate::node::Running;
 pub use neighbours::{alone, free_stretch};
 pub use tepui_check::shared;
-pub use tepui_harness::{PATIENCE, until};
+pub use tepui_harness::{WAIT_TIMEOUT, until};
 
 use crate::client::Client;
 use nix::sys::signal::{Signal, kill};
@@ -51,15 +51,15 @@ pub fn tepui() -> Command {
         }
     }
     command.env("TEPUI_STATE_DIR", state_dir());
-    // Tests read the sandboxes of ended tasks, also on a disk that is nearly full.
+    // Tests read the sandboxes of finished tasks, even on a disk that is nearly full.
     command.env("TEPUI_GC_DISK_HEADROOM", "0");
-    // Frameworks of tests name no user of the host but root.
+    // Test frameworks run their tasks as root, and as no other user of the host.
     command.env("TEPUI_TASK_USERS", "root");
     command.stdin(Stdio::null());
     command
 }
 
-/// A directory for one test. Everything that still runs in it ends with the test.
+/// A directory for one test. Any process that still uses it is killed when the test finishes.
 #[derive(Debug)]
 pub struct Directory(tempfile::TempDir);
 
@@ -98,7 +98,7 @@ pub fn processes_with(text: &str) -> Vec<(u32, String)> {
 /// Sends SIGKILL to every process that has `path` in its command line or environment.
 pub fn kill_processes_with(path: &Path) {
     for (pid, _) in processes_with(path.to_str().unwrap()) {
-        // It may have ended already.
+        // The process may have exited already.
         let _ = kill(Pid::from_raw(pid.cast_signed()), Signal::SIGKILL);
     }
 }

@@ -1,7 +1,7 @@
 //! Keeps tests apart from each other, and from the shell that started them. Tests run at the same
 //! time, as threads of one process or of several.
 
-use super::PATIENCE;
+use super::WAIT_TIMEOUT;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::{SigSet, Signal};
 use std::cell::RefCell;
@@ -17,7 +17,8 @@ use tokio::signal::unix::{SignalKind, signal};
 const STRETCH: u16 = 64;
 
 thread_local! {
-    /// The lock by which this thread's test keeps [`alone`] waiting. It ends with the thread.
+    /// The shared lock that this thread's test holds to keep [`alone`] waiting. It is released when
+    /// the thread exits.
     static SHARE: RefCell<Option<File>> = const { RefCell::new(None) };
 }
 
@@ -70,8 +71,9 @@ fn lock(take_host: fn(&File) -> Result<(), TryLockError>) -> [File; 2] {
     let start = Instant::now();
     [(1, File::try_lock as fn(&File) -> _), (2, take_host)].map(|(up, take)| {
         let file = File::open(program.ancestors().nth(up).unwrap()).unwrap();
-        // A test that hangs must not stop all others, so they go on without the lock.
-        while matches!(take(&file), Err(TryLockError::WouldBlock)) && start.elapsed() < PATIENCE {
+        // A hanging test must not block all others, so they continue without the lock.
+        while matches!(take(&file), Err(TryLockError::WouldBlock)) && start.elapsed() < WAIT_TIMEOUT
+        {
             std::thread::sleep(Duration::from_millis(20));
         }
         file

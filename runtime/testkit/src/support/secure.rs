@@ -1,4 +1,4 @@
-//! A secure cluster of a test, made by real `tepui init` and `tepui join`.
+//! A secure cluster for tests, created with the real `tepui init` and `tepui join`.
 
 use super::{Directory, Running, free_ports, free_stretch, processes_with, tepui, until};
 use crate::identity::Identity;
@@ -67,16 +67,16 @@ impl SecureHost {
             .find_map(|(pid, line)| is_part(&line).then_some(pid))
     }
 
-    /// Kills one part, and waits until the host has started another process for it.
+    /// Kills one component, and waits until the host has restarted it.
     pub fn restart_part(&self, part: &str) {
-        let former = self.pid(part).expect("the part runs");
-        kill(Pid::from_raw(former.cast_signed()), Signal::SIGKILL).unwrap();
+        let previous = self.pid(part).expect("the part runs");
+        kill(Pid::from_raw(previous.cast_signed()), Signal::SIGKILL).unwrap();
         until("the part runs again", || {
-            self.pid(part).filter(|pid| *pid != former)
+            self.pid(part).filter(|pid| *pid != previous)
         });
     }
 
-    /// Ends the host with SIGTERM. Its tasks go on.
+    /// Stops the host with SIGTERM. Its tasks keep running.
     pub fn stop(&mut self) {
         self.node.signal(Signal::SIGTERM);
         assert_eq!(self.node.wait(), 0, "{}", self.node.log_text());
@@ -102,17 +102,18 @@ impl Drop for SecureHost {
     }
 }
 
-/// Flags are those of `tepui init` and `join`, such as `--set=agent.task_users=root`. Without that
-/// one, an agent that is root refuses tasks of root, as it does for users.
+/// A secure cluster. Its methods take the flags of `tepui init` and `join`, such as
+/// `--set=agent.task_users=root`. Without that flag, an agent that runs as root refuses to run
+/// tasks as root, as in production.
 #[derive(Debug)]
 pub struct SecureCluster {
-    /// The first one has run `tepui init`.
+    /// The hosts. The first one ran `tepui init`.
     pub hosts: Vec<SecureHost>,
-    /// A token of the principal `operator`, which has all rights.
+    /// A token of the principal `operator`, which has all permissions.
     pub token: String,
     /// If there is one, each host has a namespace, and the test must run in the network's hub.
     pub network: Option<Network>,
-    /// Dropped last: it ends the tasks, too.
+    /// Dropped last, because dropping it also kills the tasks.
     directory: Directory,
 }
 
@@ -124,7 +125,7 @@ impl SecureCluster {
         cluster
     }
 
-    /// Starts nothing.
+    /// Creates a cluster without starting any host.
     pub fn new(network: Option<Network>) -> SecureCluster {
         SecureCluster {
             hosts: Vec::new(),
@@ -250,12 +251,12 @@ impl SecureCluster {
         &self.hosts[0].cron
     }
 
-    /// The file with the trusted authorities, as `curl --cacert` needs it.
+    /// The file with the trusted CA certificates, for `curl --cacert`.
     pub fn authority_file(&self) -> PathBuf {
         self.hosts[0].path("security/authority.crt")
     }
 
-    /// The trusted authorities in PEM.
+    /// The trusted CA certificates in PEM.
     pub fn authority(&self) -> String {
         fs::read_to_string(self.authority_file()).unwrap()
     }
@@ -270,12 +271,12 @@ impl SecureCluster {
         self.anonymous().bearer(token)
     }
 
-    /// A client with TLS and all rights.
+    /// A client with TLS and all permissions.
     pub fn operator(&self) -> Identity {
         self.bearer(&self.token)
     }
 
-    /// A client with the present certificate of a host.
+    /// A client with the current certificate of a host.
     pub fn as_host(&self, index: usize) -> Identity {
         let (chain, key) = self.hosts[index].certificate();
         Identity::tls(&self.authority(), Some((&chain, &key))).unwrap()
@@ -288,18 +289,18 @@ impl SecureCluster {
         response.expect(200).json()
     }
 
-    /// Makes a token from a request such as `{"purpose": "agent", "uses": 1}`.
+    /// Creates a token from a request such as `{"purpose": "agent", "uses": 1}`.
     pub fn new_token(&self, request: &Value) -> String {
         let issued = self.post("/security/tokens", request);
         issued["token"].as_str().unwrap().to_owned()
     }
 
-    /// Adds a principal with rights such as `{"may": ["view"], "apps": ["/shop/%"]}`, and returns a
-    /// token of it.
-    pub fn principal(&self, name: &str, rights: &Value) -> String {
+    /// Adds a principal with permissions such as `{"may": ["view"], "apps": ["/shop/%"]}`, and
+    /// returns a token for it.
+    pub fn principal(&self, name: &str, permissions: &Value) -> String {
         self.post(
             "/security/principals",
-            &json!([{ "name": name, "rights": rights }]),
+            &json!([{ "name": name, "rights": permissions }]),
         );
         self.new_token(&json!({ "purpose": "principal", "principal": name }))
     }
@@ -334,7 +335,7 @@ impl SecureCluster {
         self.command().args(arguments).output().unwrap()
     }
 
-    /// What a command writes. It must succeed.
+    /// Runs a command that must succeed, and returns its output.
     #[track_caller]
     pub fn says(&self, arguments: &[&str]) -> String {
         let output = self.run(arguments);

@@ -26,8 +26,8 @@ pub enum Layout {
     Legacy,
 }
 
-/// A running host. It ends with this value, and also if this process is killed. All functions panic
-/// when something fails.
+/// A running host. It stops when this value is dropped or this process is killed. All functions
+/// panic on failure.
 #[derive(Debug)]
 pub struct SystemdHost {
     script: Child,
@@ -63,7 +63,7 @@ impl SystemdHost {
         let script = command
             .args([&path("host.sh"), &root, directory.path()])
             .args([name, &format!("{layout:?}").to_lowercase()])
-            // Ctrl-C ends this program, but not the script, which removes what the host has left.
+            // Ctrl-C must stop this program but not the script, which cleans up after the host.
             .process_group(0)
             .stdin(Stdio::piped())
             .stdout(log.try_clone().unwrap())

@@ -139,7 +139,7 @@ async fn messages_pass(
     });
     assert_eq!(post(cluster, PATH, &call.to_string()).status, 202);
     loop {
-        if let ToMaster::ExecutorMessage { data, .. } = connection.hear().await {
+        if let ToMaster::ExecutorMessage { data, .. } = connection.receive().await {
             assert_eq!(&*data, b"ping");
             break;
         }
@@ -323,7 +323,7 @@ async fn a_later_task_of_a_running_executor_finds_its_volume() {
     assert_eq!(launch["launch"]["task"]["task_id"]["value"], "t2");
     let link = fs::read_link(sandbox.join("data")).unwrap();
     assert!(link.ends_with("volumes/roles/web/v2"), "{link:?}");
-    // The path of this task's volume is taken. As with Mesos, this ends the executor.
+    // The path of this task's volume is already in use. As with Mesos, this stops the executor.
     connection.run(vec![of_first(third)]).await;
     let lost = connection.until("t3", TaskState::Lost).await;
     assert_eq!(lost.reason, Some(Reason::ContainerUpdateFailed), "{lost:?}");

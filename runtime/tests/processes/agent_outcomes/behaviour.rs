@@ -278,7 +278,7 @@ fn environment(cluster: &Cluster, checkpoint: bool) -> Vec<(String, String)> {
         })
         .collect();
     found.sort();
-    until("the framework is over", || {
+    until("the framework is removed", || {
         let state = http_json(cluster.agent(), "/state")?;
         state["frameworks"].as_array()?.is_empty().then_some(())
     });

@@ -55,14 +55,14 @@ pub fn nested(container: &str) -> Vec<Step> {
             &[parent],
         ),
         step(
-            "a parent that is not there",
+            "a parent that does not exist",
             &launch(&id("n3", Some("nope")), long),
             400,
             &["Unable to locate"],
         ),
-        step("a bad name", &launch(&own("a b"), long), 400, &[bad]),
+        step("an invalid name", &launch(&own("a b"), long), 400, &[bad]),
         step(
-            "without its part",
+            "without the field for its type",
             r#"{"type":"LAUNCH_NESTED_CONTAINER"}"#,
             400,
             &["Expecting 'launch_nested_container' to be present"],
@@ -73,18 +73,23 @@ pub fn nested(container: &str) -> Vec<Step> {
             200,
             &[r#""parent":"#],
         ),
-        step("not there", &wait("nope"), 404, &["cannot be found"]),
-        step("not there", &kill("nope", &none), 404, &["cannot be found"]),
+        step("does not exist", &wait("nope"), 404, &["cannot be found"]),
+        step(
+            "does not exist",
+            &kill("nope", &none),
+            404,
+            &["cannot be found"],
+        ),
         step("that runs", &remove("n1"), 500, &["has not terminated yet"]),
         step("-", &kill("n1", &none), 200, &[]),
         step(
-            "ended by a signal",
+            "killed by a signal",
             &wait("n1"),
             200,
             &[r#""exit_status":9"#],
         ),
         step("-", &remove("n1"), 200, &[]),
-        step("not there", &remove("n1"), 200, &[]),
+        step("does not exist", &remove("n1"), 200, &[]),
         step("-", &launch(&own("n4"), "exit 3"), 200, &[]),
         step("exited", &wait("n4"), 200, &[r#""exit_status":768"#]),
         step("-", &remove("n4"), 200, &[]),
@@ -95,7 +100,12 @@ pub fn nested(container: &str) -> Vec<Step> {
             200,
             &[],
         ),
-        step("ended by it", &wait("n5"), 200, &[r#""exit_status":15"#]),
+        step(
+            "killed by that signal",
+            &wait("n5"),
+            200,
+            &[r#""exit_status":15"#],
+        ),
         step("-", &remove("n5"), 200, &[]),
     ]
 }
@@ -133,22 +143,22 @@ pub fn alone() -> Vec<Step> {
             &[r#""value":"alone""#],
         ),
         step(
-            "not there",
+            "does not exist",
             &call("WAIT_CONTAINER", &unknown, &none),
             404,
             cannot,
         ),
         step(
-            "not there",
+            "does not exist",
             &call("KILL_CONTAINER", &unknown, &none),
             404,
             cannot,
         ),
         step("that runs", &remove, 500, &["has not terminated yet"]),
         step("-", &call("KILL_CONTAINER", &own, &none), 200, &[]),
-        step("ended by a signal", &wait, 200, &[r#""exit_status":9"#]),
+        step("killed by a signal", &wait, 200, &[r#""exit_status":9"#]),
         settles(step("-", &remove, 200, &[])),
-        step("not there", &attach, 404, cannot),
+        step("does not exist", &attach, 404, cannot),
         step("no stream", &input.to_string(), 415, &[RECORDIO]),
     ]
 }
@@ -246,7 +256,7 @@ pub fn streams(table: &mut Table, address: &str, codec: Codec, container: &str) 
     );
     assert!(
         record::<ProcessIo>(&mut session, codec).is_none(),
-        "it goes on"
+        "it keeps running"
     );
     table.row(
         codec,
@@ -270,7 +280,7 @@ fn refused_streams(table: &mut Table, address: &str, codec: Codec) {
     refuse(
         table,
         codec,
-        ("`ATTACH_CONTAINER_INPUT`", "not there"),
+        ("`ATTACH_CONTAINER_INPUT`", "does not exist"),
         input.end(),
         404,
     );

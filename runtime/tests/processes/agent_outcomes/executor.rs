@@ -17,10 +17,12 @@ const HEAD: &str = "\
 
 A secure cluster also [checks the permissions](permissions.md#at-an-agent) of each caller.
 
-`POST /api/v1/executor` (also below `/slave(1)`), in JSON and protobuf. Made by the test \
-`agent_outcomes`,\nwhich goes through all of it once in each codec against real processes and \
-fails when the codecs\ndisagree. The event `ERROR` comes only to an executor whose container \
-ended while it subscribed.
+The endpoint is `POST /api/v1/executor`, also available under `/slave(1)`. It accepts JSON and
+protobuf. The agent sends the event `ERROR` only to an executor whose container terminated while
+the executor was subscribing.
+
+The test `agent_outcomes` generates this page. It makes each call against real processes,
+once in JSON and once in protobuf, and fails if the results differ.
 
 | Call or event | Case | Outcome |
 |---|---|---|
@@ -127,18 +129,18 @@ fn early(speaker: &mut Speaker<'_>) {
     let own = speaker.framework.clone();
     let call = speaker.call("SUBSCRIBE", &empty);
     speaker.says(
-        "a framework that is not there",
+        "a framework that does not exist",
         &call.replace(&own, "nope"),
         400,
     );
     let named = format!("\"{}\"", speaker.executor);
     speaker.says(
-        "an executor that is not there",
+        "an executor that does not exist",
         &call.replace(&named, "\"nope\""),
         400,
     );
     let without = speaker.call("SUBSCRIBE", &none);
-    speaker.says("without its part", &without, 400);
+    speaker.says("without the field for its type", &without, 400);
     for (kind, part) in [
         (
             "UPDATE",
@@ -167,7 +169,7 @@ fn updates(speaker: &mut Speaker<'_>, stream: &mut Exchange, framework: &mut Fra
             with("state", json!("TASK_GONE_BY_OPERATOR")),
         ),
         ("no uuid", with("uuid", Value::Null)),
-        ("a uuid of four bytes", with("uuid", json!("AAAAAA=="))),
+        ("a UUID of four bytes", with("uuid", json!("AAAAAA=="))),
         ("of another source", with("source", json!("SOURCE_MASTER"))),
         (
             "of another executor",
@@ -178,7 +180,7 @@ fn updates(speaker: &mut Speaker<'_>, stream: &mut Exchange, framework: &mut Fra
         speaker.says(case, &call, 400);
     }
     let without = speaker.call("UPDATE", &Value::Null);
-    speaker.says("without its part", &without, 400);
+    speaker.says("without the field for its type", &without, 400);
     let call = speaker.update(&good);
     speaker.says("-", &call, 202);
     let event = speaker.next(stream, "ACKNOWLEDGED");
@@ -191,7 +193,7 @@ fn updates(speaker: &mut Speaker<'_>, stream: &mut Exchange, framework: &mut Fra
     speaker.says("a second time", &call, 202);
     let event = speaker.next(stream, "ACKNOWLEDGED");
     assert_eq!(event["acknowledged"]["uuid"], FIRST);
-    speaker.told(&event, "after an UPDATE that was there before", "again");
+    speaker.told(&event, "after a repeated UPDATE", "again");
     framework.until("t1", "TASK_RUNNING");
 }
 
@@ -200,7 +202,7 @@ fn messages(speaker: &mut Speaker<'_>, stream: &mut Exchange, framework: &mut Fr
     speaker.says("-", &call, 202);
     assert_eq!(framework.next("MESSAGE")["message"]["data"], "cGluZw==");
     let call = speaker.call("MESSAGE", &Value::Null);
-    speaker.says("without its part", &call, 400);
+    speaker.says("without the field for its type", &call, 400);
     let call = speaker.call("HEARTBEAT", &Value::Null);
     speaker.says("-", &call, 202);
     let part = json!({
@@ -246,16 +248,16 @@ fn alone(speaker: &mut Speaker<'_>, framework: &mut Framework) {
     assert_eq!(launched["task_id"]["value"], "t1");
     speaker.told(&event, "a task that waited", "with the task");
     let event = speaker.next(&mut stream, "HEARTBEAT");
-    speaker.told(&event, "now and then", "and nothing more");
+    speaker.told(&event, "periodically", "and nothing more");
     updates(speaker, &mut stream, framework);
 
-    // The former stream ends, and the new one repeats the events that were missed.
+    // The previous stream is closed, and the new one repeats the events that were missed.
     let second = speaker.status("t1", "TASK_RUNNING", SECOND);
     let mut again = speaker.subscribe(&[launched], &[second]);
-    let former = "200, and the former stream ends";
+    let previous = "200, and the previous stream ends";
     speaker
         .table
-        .row(speaker.codec, "`SUBSCRIBE`", "a second time", former);
+        .row(speaker.codec, "`SUBSCRIBE`", "a second time", previous);
     while let Some(event) = record::<Event>(&mut stream, speaker.codec) {
         assert_eq!(event["type"], "HEARTBEAT", "{event}");
     }
@@ -283,13 +285,13 @@ fn ends(speaker: &mut Speaker<'_>, framework: &mut Framework) {
     speaker.next(&mut third, "SUBSCRIBED");
     let event = speaker.next(&mut third, "KILL");
     assert_eq!(event["kill"]["task_id"]["value"], "t0");
-    let case = "an unacknowledged task of SUBSCRIBE that is over";
+    let case = "an unacknowledged task of SUBSCRIBE that has terminated";
     speaker.told(&event, case, "with the task's id");
     let event = speaker.next(&mut third, "KILL");
     assert_eq!(event["kill"]["task_id"]["value"], "t1");
     speaker.told(
         &event,
-        "a kill that the former stream may have lost",
+        "a kill that the previous stream may have lost",
         "again",
     );
 
@@ -300,7 +302,7 @@ fn ends(speaker: &mut Speaker<'_>, framework: &mut Framework) {
     assert_eq!(framework.call("SHUTDOWN", part), 202);
     let event = speaker.next(&mut third, "SHUTDOWN");
     speaker.told(&event, "the scheduler's SHUTDOWN", "and nothing more");
-    // The agent ended the executor's program after the grace period.
+    // The agent killed the executor's program after the grace period.
     framework.until("t1", "TASK_KILLED");
 }
 
@@ -318,14 +320,14 @@ fn group(speaker: &mut Speaker<'_>, framework: &mut Framework) {
     speaker.told(&event, "a group that waited", "with all tasks");
     assert_eq!(framework.call("TEARDOWN", Value::Null), 202);
     let event = speaker.next(&mut stream, "SHUTDOWN");
-    speaker.told(&event, "the framework is over", "and nothing more");
+    speaker.told(&event, "the framework is removed", "and nothing more");
 }
 
 fn executor_info(name: &str) -> Value {
     json!({
         "executor_id": { "value": name },
         "command": { "value": "sleep 1000" },
-        // Its program ignores SHUTDOWN, so the test waits this long for each of its ends.
+        // The executor's program ignores SHUTDOWN, so each shutdown takes this long.
         "shutdown_grace_period": { "nanoseconds": 1_000_000_000 },
         // The smallest resources with which the executor of a group is accepted.
         "resources": [amount("cpus", 0.1), amount("mem", 32.0), amount("disk", 1.0)],
@@ -354,7 +356,7 @@ fn every_call_and_event_of_executors_has_its_outcomes_in_both_codecs() {
         alone(&mut speaker, &mut framework);
         speaker.executor = "e2";
         group(&mut speaker, &mut framework);
-        until("the framework is over", || {
+        until("the framework is removed", || {
             let state = http_json(cluster.agent(), "/state")?;
             state["frameworks"].as_array()?.is_empty().then_some(())
         });

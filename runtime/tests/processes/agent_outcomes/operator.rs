@@ -18,11 +18,13 @@ const HEAD: &str = "\
 
 A secure cluster also [checks the permissions](permissions.md#at-an-agent) of each caller.
 
-`POST /api/v1` (also `/api/v1/operator`, and both below `/slave(1)`), in JSON and protobuf. Made \
-by the test\n`agent_outcomes`, which goes through all of it once in each codec against real \
-processes and fails\nwhen the codecs disagree. `ATTACH_CONTAINER_INPUT` is a stream of records \
-(`application/recordio`\nwith `Message-Content-Type`); a stream that comes back is one too where \
-`Accept` asks for it (with\n`Message-Accept`).
+The endpoint is `POST /api/v1` or `POST /api/v1/operator`, both also available under `/slave(1)`.
+It accepts JSON and protobuf. The request of `ATTACH_CONTAINER_INPUT` is a stream of records
+(`application/recordio`, with `Message-Content-Type`). A streamed response has the same format if
+the `Accept` header requests it (with `Message-Accept`).
+
+The test `agent_outcomes` generates this page. It makes each call against real processes,
+once in JSON and once in protobuf, and fails if the results differ.
 
 | Call | Case | Outcome |
 |---|---|---|
@@ -43,7 +45,7 @@ fn reads() -> Vec<Step> {
         plain("GET_LOGGING_LEVEL", &[r#""level":"#]),
         step("with a timeout", metrics, 200, &["slave/cpus_total"]),
         step(
-            "without its part",
+            "without the field for its type",
             r#"{"type":"GET_METRICS"}"#,
             400,
             &[without],
@@ -55,9 +57,9 @@ fn reads() -> Vec<Step> {
             200,
             &[r#""level":1"#],
         ),
-        step("back to usual", &logging(0, 1), 200, &[]),
+        step("back to the default", &logging(0, 1), 200, &[]),
         step(
-            "without its part",
+            "without the field for its type",
             r#"{"type":"SET_LOGGING_LEVEL"}"#,
             400,
             &["Expecting 'set_logging_level' to be present"],
@@ -95,15 +97,15 @@ fn files(sandbox: &str) -> Vec<Step> {
     let directory = "Cannot read a directory.";
     vec![
         step("a sandbox", &list(sandbox).to_string(), 200, &["/stdout"]),
-        step("not there", &list("/nosuch").to_string(), 404, &[]),
+        step("does not exist", &list("/nosuch").to_string(), 404, &[]),
         step(
-            "out of the sandbox",
+            "outside the sandbox",
             &list(&format!("{sandbox}/../..")).to_string(),
             404,
             &[],
         ),
         step(
-            "without its part",
+            "without the field for its type",
             r#"{"type":"LIST_FILES"}"#,
             400,
             &["Expecting 'list_files' to be present"],
@@ -116,7 +118,7 @@ fn files(sandbox: &str) -> Vec<Step> {
             &["cnVubmluZwo="],
         ),
         step(
-            "behind its end",
+            "past its end",
             &read(&stdout, 999).to_string(),
             200,
             &["size"],
@@ -127,9 +129,9 @@ fn files(sandbox: &str) -> Vec<Step> {
             400,
             &[directory],
         ),
-        step("not there", &read("/nosuch", 0).to_string(), 404, &[]),
+        step("does not exist", &read("/nosuch", 0).to_string(), 404, &[]),
         step(
-            "without its part",
+            "without the field for its type",
             r#"{"type":"READ_FILE"}"#,
             400,
             &["Expecting 'read_file' to be present"],
@@ -154,10 +156,10 @@ fn providers() -> Vec<Step> {
     vec![
         step("of no known type", &add, 400, &[unknown]),
         step("of no known type", &update, 400, &[unknown]),
-        step("not there", &remove, 200, &[]),
-        step("not there", &gone, 200, &[]),
+        step("does not exist", &remove, 200, &[]),
+        step("does not exist", &gone, 200, &[]),
         step(
-            "without its part",
+            "without the field for its type",
             r#"{"type":"MARK_RESOURCE_PROVIDER_GONE"}"#,
             400,
             &["Expecting 'mark_resource_provider_gone' to be present"],

@@ -48,7 +48,7 @@ impl Site {
         self.cluster.hosts[host].ip.clone()
     }
 
-    /// An agent that was marked gone ends once, and then joins as a new one.
+    /// An agent that was marked gone exits once, and then joins as a new agent.
     fn until_rejoined<T>(&mut self, host: usize, what: &str, found: impl Fn(&Site) -> Option<T>) {
         self.power_on(host);
         until(what, || {
@@ -124,7 +124,7 @@ fn without_keep_volumes_the_preview_of_mark_gone_says_that_the_app_starts_empty(
     site.power_off(db.host);
     site.until_output(&["why", "/db"], "unreachable since");
     let preview = site.output(&["mark-gone", &site.ip(db.host), "--dry-run"]);
-    assert!(preview.contains("starts anew on an EMPTY"), "{preview}");
+    assert!(preview.contains("restarts on an EMPTY"), "{preview}");
     (site.cluster).says(&["mark-gone", &site.ip(db.host), "--yes"]);
     until("the app has a new volume", || {
         (site.until_used("/db", 1).id != db.id).then_some(())
@@ -160,7 +160,7 @@ fn a_rescue_keeps_the_volumes_that_are_newer_than_its_backup() {
     assert!(status.contains("choose its data") && status.contains(&new.id));
     assert_eq!(site.check_code(), Some(2));
     let unclear = site.output(&["volumes", "take-back", "/moved", "--yes"]);
-    assert!(unclear.contains("name one by its id"), "{unclear}");
+    assert!(unclear.contains("specify one by its ID"), "{unclear}");
 
     (site.cluster).says(&["run", &site.definition("/new"), "--yes", "--no-wait"]);
     (site.cluster).says(&["volumes", "take-back", &moved.id, "--yes"]);
@@ -266,7 +266,7 @@ fn a_refused_clone_joins_with_its_volumes_only_by_order() {
     let id = cluster.agent_id();
     cluster.agents[0].kill();
     cluster.says(0, &["mark-gone", &id, "--yes"]);
-    // An agent that was marked gone ends once.
+    // An agent that was marked gone exits once.
     clone.wait();
     clone.start();
     says(&cluster, &["status"], "--join_with_cloned_volumes");

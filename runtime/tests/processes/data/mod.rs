@@ -86,7 +86,7 @@ impl Site {
         text.unwrap_or_default().lines().map(String::from).collect()
     }
 
-    /// Kills all processes of a host. The agent ends before its tasks, so it reports nothing.
+    /// Kills all processes of a host. The agent is killed before its tasks, so it reports nothing.
     fn power_off(&mut self, host: usize) {
         let host = &mut self.cluster.hosts[host];
         host.node.kill();
@@ -115,7 +115,7 @@ impl Site {
         (self.cluster).says(&["masters", "save", file.to_str().unwrap()]);
     }
 
-    /// Loses the master, and follows the guide to return to the saved file.
+    /// Destroys the master, and follows the guide to restore it from the saved file.
     fn rescue(&mut self) {
         self.cluster.hosts[0].stop();
         let work_dir = self.cluster.hosts[0].path("master");

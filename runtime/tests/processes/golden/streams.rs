@@ -7,7 +7,7 @@ use super::{Request, ask, shape};
 use crate::support::client::{Exchange, event};
 use crate::support::cluster::Cluster;
 use crate::support::framework::Framework;
-use crate::support::{PATIENCE, http_json, until};
+use crate::support::{WAIT_TIMEOUT, http_json, until};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -40,15 +40,15 @@ impl Stream {
             if let Some(found) = self.seen.iter().find(|event| fits(event)) {
                 return found.clone();
             }
-            let next = self.events.recv_timeout(PATIENCE);
+            let next = self.events.recv_timeout(WAIT_TIMEOUT);
             self.seen
-                .push(next.unwrap_or_else(|_| panic!("waited in vain for {what}")));
+                .push(next.unwrap_or_else(|_| panic!("timed out waiting for  {what}")));
         }
     }
 
     /// All events until the stream's end.
     fn all(mut self) -> Vec<Value> {
-        while let Ok(event) = self.events.recv_timeout(PATIENCE) {
+        while let Ok(event) = self.events.recv_timeout(WAIT_TIMEOUT) {
             self.seen.push(event);
         }
         self.seen
@@ -62,8 +62,9 @@ impl Stream {
             if let Some(offer) = offers.nth(nth) {
                 return offer.clone();
             }
-            let next = self.events.recv_timeout(PATIENCE);
-            self.seen.push(next.expect("waited in vain for an offer"));
+            let next = self.events.recv_timeout(WAIT_TIMEOUT);
+            self.seen
+                .push(next.expect("timed out waiting for  an offer"));
         }
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-/// These have no messages for operators, or name hidden flags.
+/// Paths that contain no messages for operators, or that mention hidden flags.
 const SKIPPED: [&str; 7] = [
     "fuzz",
     "mesos_flags.rs",

@@ -43,7 +43,7 @@ impl Masters {
         self.0.masters[id - 1].kill();
     }
 
-    /// Waits until a master ends by itself, and returns its status and its log.
+    /// Waits until a master exits on its own, and returns its status and its log.
     pub fn ended(&mut self, id: usize) -> (i32, String) {
         let master = &mut self.0.masters[id - 1];
         (master.wait(), master.log_text())

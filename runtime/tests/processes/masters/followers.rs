@@ -41,7 +41,7 @@ fn a_follower_asks_the_next_leader_when_the_leader_stops() {
         // Only a change that has reached the leader may fail.
         let faults: &[&str] = match body {
             Some(_) => &["Connection refused"],
-            None => &["does not answer", "is ending"],
+            None => &["does not answer", "is shutting down"],
         };
         until("another master leads", || {
             for _ in 0..20 {

@@ -1,4 +1,4 @@
-//! A new cluster whose masters are started one after the other.
+//! A new cluster whose masters are started one at a time.
 
 use crate::masters::cluster::text;
 use crate::support::cluster::{Cluster, free_address};
@@ -45,7 +45,7 @@ fn explains(cluster: &Cluster, sentence: &str) {
 #[test]
 fn log_pages_and_commands_name_the_masters_that_are_missing() {
     let mut cluster = Cluster::new(3, None);
-    let all = "and a new cluster needs all 3 to begin (then any 2). Silent:";
+    let all = "and a new cluster needs all 3 to start (then any 2). Unresponsive:";
     start(&mut cluster, 0);
     explains(
         &cluster,

@@ -32,7 +32,7 @@ fn all_masters_may_move_to_other_ports() {
     });
 }
 
-/// Sets one weight after the other until `stop` is set. Returns the roles that were acknowledged.
+/// Sets weights, one at a time, until `stop` is set. Returns the roles that were acknowledged.
 fn write_on(addresses: &[String], stop: &AtomicBool) -> Vec<String> {
     let mut acknowledged = Vec::new();
     for number in 0.. {
@@ -84,13 +84,13 @@ fn a_cluster_grows_from_one_to_five_and_back_and_loses_nothing() {
 }
 
 #[test]
-fn a_dead_master_is_replaced_and_disturbs_nobody_when_it_returns() {
+fn a_dead_master_is_replaced_and_does_no_harm_when_it_returns() {
     let mut masters = Masters::new(4);
     (1..=3).for_each(|id| masters.start(id, &[1, 2, 3]));
     masters.set_weight("before");
     masters.kill(2);
     masters.start(4, &[1, 2, 3, 4]);
-    // The second command finds its work done.
+    // The second run of the command has nothing left to do.
     for _ in 0..2 {
         masters.masters(&["replace", "2", &masters.member(4), &masters.asked()]);
     }
@@ -171,8 +171,11 @@ fn mistyped_numbers_and_addresses_change_nothing() {
         (&["remove", "9"][..], "there is no master 9"),
         (&["replace", "9", &new], "there is no master 9"),
         (&["replace", "9", &known], "there is no master 9"),
-        (&["replace", "1", moved], "is one of this cluster's already"),
-        (&["add", moved], "is one of this cluster's already"),
+        (
+            &["replace", "1", moved],
+            "is already a member of this cluster",
+        ),
+        (&["add", moved], "is already a member of this cluster"),
     ] {
         let output = masters.try_masters(&[wrong, &[&masters.asked()]].concat());
         assert!(!output.status.success(), "{wrong:?}");

@@ -14,7 +14,7 @@ fn copy(from: &Path, to: &Path) {
 /// The disk of the first master is replaced by an empty one, and the master is started with the
 /// flags of its first day, when it was the only one.
 #[test]
-fn a_master_that_begins_anew_with_its_first_flags_stops_nobody() {
+fn a_wiped_master_with_its_original_flags_does_not_stop_the_cluster() {
     let mut masters = Masters::new(3);
     masters.start(1, &[1]);
     masters.set_weight("first");

@@ -1,5 +1,5 @@
-//! A cluster that is upgraded process by process, while tasks run. It begins with the oldest wire
-//! format, because the former release may have the present one.
+//! A cluster that is upgraded process by process, while tasks run. It starts with the oldest wire
+//! format, because the previous release may use the current one.
 
 use crate::masters::cluster::{Masters, has_weight};
 use crate::support::{Running, journal_of, tepui, until};
@@ -12,9 +12,9 @@ use tepui_core::wire::{Format, VERSION};
 const ALL: [usize; 3] = [1, 2, 3];
 
 impl Masters {
-    /// Starts a master in this release or, with `former`, in an earlier one. Waits until it votes.
-    fn start_master(&mut self, id: usize, former: bool) {
-        self.0.master_flags = flags(former);
+    /// Starts a master in this release or, with `previous`, in an earlier one. Waits until it votes.
+    fn start_master(&mut self, id: usize, previous: bool) {
+        self.0.master_flags = flags(previous);
         self.start(id, &ALL);
     }
 
@@ -27,25 +27,25 @@ impl Masters {
         });
     }
 
-    fn replace_master(&mut self, id: usize, former: bool) {
+    fn replace_master(&mut self, id: usize, previous: bool) {
         self.kill(id);
-        self.start_master(id, former);
+        self.start_master(id, previous);
         self.wait_for_masters();
     }
 
-    fn start_agent(&mut self, place: usize, former: bool) {
-        let flags = flags(former);
+    fn start_agent(&mut self, place: usize, previous: bool) {
+        let flags = flags(previous);
         let mut all = vec!["--resources=cpus:1;mem:64;disk:64"];
         all.extend(flags.iter().map(String::as_str));
         self.0.start_agent(place, &all);
     }
 
-    fn replace_agent(&mut self, place: usize, former: bool) {
+    fn replace_agent(&mut self, place: usize, previous: bool) {
         self.0.agents[place].kill();
         until("the leader misses the agent", || {
             (self.active_agents()? == 1).then_some(())
         });
-        self.start_agent(place, former);
+        self.start_agent(place, previous);
         until("the agent is back", || {
             (self.active_agents()? == 2).then_some(())
         });
@@ -64,9 +64,9 @@ impl Masters {
     }
 }
 
-fn flags(former: bool) -> Vec<String> {
+fn flags(previous: bool) -> Vec<String> {
     let version = Format::oldest().version();
-    let flag = former.then(|| format!("--wire_version={version}"));
+    let flag = previous.then(|| format!("--wire_version={version}"));
     flag.into_iter().collect()
 }
 
@@ -112,8 +112,8 @@ fn a_cluster_is_upgraded_and_goes_back_while_its_tasks_run() {
             .count()
     };
     until("both tasks run", || (begun() == 2).then_some(()));
-    let former = Format::oldest().version();
-    assert_eq!(versions(&cluster.work_dir(1)), [former].into());
+    let previous = Format::oldest().version();
+    assert_eq!(versions(&cluster.work_dir(1)), [previous].into());
 
     ALL.iter().for_each(|id| cluster.replace_master(*id, false));
     cluster.set_weight("upgraded");

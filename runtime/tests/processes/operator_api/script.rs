@@ -9,10 +9,12 @@ pub const HEAD: &str = "\
 
 A secure cluster also [checks the permissions](permissions.md#at-a-master) of each caller.
 
-`POST /api/v1` (also `/api/v1/operator`, and both below `/master`), in JSON and protobuf. Made by \
-the test\n`operator_api`, which goes through all of it once in each codec against real processes \
-and fails when\nthe codecs disagree. Masters that do not lead answer 307 with the leader's \
-address, or 503.
+The endpoint is `POST /api/v1` or `POST /api/v1/operator`, both also available under `/master`. It
+accepts JSON and protobuf. A master that is not the leader returns 307 with the leader's address,
+or 503.
+
+The test `operator_api` generates this page. It makes each call against real processes,
+once in JSON and once in protobuf, and fails if the results differ.
 
 | Call | Case | Outcome |
 |---|---|---|
@@ -69,7 +71,7 @@ fn of_process() -> Vec<Step> {
             &["master/elected", "master/cpus_total"],
         ),
         step(
-            "without its part",
+            "without the field for its type",
             r#"{"type":"GET_METRICS"}"#,
             400,
             &["Expecting 'get_metrics' to be present"],
@@ -81,14 +83,14 @@ fn of_process() -> Vec<Step> {
             200,
             &[r#""level":1"#],
         ),
-        step("back to usual", &logging(0, 1), 200, &[]),
+        step("back to the default", &logging(0, 1), 200, &[]),
         step(
-            "a path that is not there",
+            "a path that does not exist",
             r#"{"type":"LIST_FILES","list_files":{"path":"/"}}"#,
             404,
             &[],
         ),
-        step("a path that is not there", log, 404, &[]),
+        step("a path that does not exist", log, 404, &[]),
     ]
 }
 
@@ -138,7 +140,7 @@ fn roles() -> Vec<Step> {
             400,
             &[],
         ),
-        step("nothing: takes it away", &quota(""), 200, &[]),
+        step("an empty value: removes it", &quota(""), 200, &[]),
         step(
             "without anything",
             none,
@@ -191,7 +193,7 @@ fn maintenance() -> Vec<Step> {
     vec![
         step("nothing planned", read, 200, &["schedule"]),
         step(
-            "a machine that is not planned",
+            "a machine without scheduled maintenance",
             &start,
             400,
             &["not part of a maintenance schedule"],
@@ -234,7 +236,7 @@ fn resources(agent: &str) -> Vec<Step> {
     let destroy = call("DESTROY_VOLUMES", agent, "volumes", &volume);
     vec![
         step(
-            "an agent that is not there",
+            "an agent that does not exist",
             &reserve("nope", 32),
             400,
             &["No agent found"],
@@ -268,19 +270,19 @@ fn agents(agent: &str) -> Vec<Step> {
     ));
     vec![
         step(
-            "a framework that is not there",
+            "a framework that does not exist",
             teardown,
             400,
             &["No framework found with specified ID"],
         ),
         step(
-            "an agent that is not there",
+            "an agent that does not exist",
             &call("MARK_AGENT_GONE", "nope", ""),
             404,
             &["Agent 'nope' not found"],
         ),
         step(
-            "an agent that is not there",
+            "an agent that does not exist",
             &call("DRAIN_AGENT", "nope", ""),
             400,
             &["Unknown agent"],

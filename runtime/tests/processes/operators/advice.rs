@@ -1,4 +1,4 @@
-//! What the cluster tells about tasks that wait and run is true, and its advice helps.
+//! The cluster's explanations of pending and running tasks are true, and its advice works.
 
 use super::subscribe;
 use crate::support::cluster::Cluster;

@@ -46,9 +46,9 @@ fn no_command_waits_for_a_silent_master() {
         let output = run(&cluster, line);
         assert_eq!(output.status.code(), Some(*code), "{line}: {output:?}");
         let errors = String::from_utf8_lossy(&output.stderr);
-        assert!(!errors.contains("cannot ask"), "{line}: {errors}");
+        assert!(!errors.contains("cannot query"), "{line}: {errors}");
     }
-    // A command waits for the answer to a request, but not for that to a probe.
+    // A command waits for the response to a request, but not for the response to a probe.
     silent.set_nonblocking(true).unwrap();
     let mut probes = 0;
     while let Ok((mut stream, _)) = silent.accept() {

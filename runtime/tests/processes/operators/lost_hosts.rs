@@ -42,7 +42,7 @@ fn the_instances_of_a_host_that_is_lost_with_the_leader_are_unknown_and_then_rep
     let leader = cluster.leader();
     let apps = ["apps", "/web"];
     let other = (leader + 1) % 3;
-    until_says(&cluster, other, &apps, "running, 1 of 1 serves");
+    until_says(&cluster, other, &apps, "running, 1 of 1 ready");
     let task = service.api.get("/v2/apps/web").json()["app"]["tasks"][0].take();
     let agent_id = task["slaveId"].as_str().unwrap();
     let mut agents = cluster.agents.iter();
@@ -50,7 +50,7 @@ fn the_instances_of_a_host_that_is_lost_with_the_leader_are_unknown_and_then_rep
         .position(|agent| agent.api.get("/state").json()["id"] == agent_id)
         .unwrap();
 
-    // As without power, the connection stays open.
+    // The connection stays open, as it does after a power failure.
     cluster.agents[lost].signal(Signal::SIGSTOP);
     until_says(&cluster, other, &["tasks"], "unknown");
     let status = until_says(&cluster, other, &["status"], "1 agent disconnected");
@@ -116,7 +116,7 @@ fn a_copy_of_a_running_agent_is_refused_and_reported() {
     let agent = cluster.get(0, &format!("/tepui/v1/agents/{id}")).unwrap();
     assert_eq!(agent["address"], original);
 
-    // The original itself may move.
+    // The original host may change its address.
     clone.kill();
     cluster.agents[0].kill();
     let address = free_address();

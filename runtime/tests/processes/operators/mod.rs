@@ -1,4 +1,4 @@
-//! The web interface, its JSON API and the daily commands, on real masters and agents.
+//! The web UI, its JSON API and the everyday commands, on real masters and agents.
 
 mod advice;
 mod finding;
@@ -129,7 +129,7 @@ fn the_lists_show_the_release_of_every_node() {
     }
 }
 
-/// The page survives its leader, and so does what happened: all masters copy it.
+/// The web UI and its history survive a leader failure, because all masters copy the history.
 fn history_survives(cluster: &mut Cluster) {
     let leader = cluster.leader();
     let other = (leader + 1) % 3;

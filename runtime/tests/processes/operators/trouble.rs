@@ -49,9 +49,9 @@ fn the_output_of_an_ended_task_outlives_its_leader_and_its_agent() {
     }
     shows(&cluster, 0, &["events"], &reason);
 
-    let former = cluster.leader();
-    let other = (former + 1) % 3;
-    cluster.masters[former].kill();
+    let previous = cluster.leader();
+    let other = (previous + 1) % 3;
+    cluster.masters[previous].kill();
     cluster.agents[0].kill();
     cluster.agents[0].start();
     shows(&cluster, other, &["events"], &reason);
@@ -60,7 +60,7 @@ fn the_output_of_an_ended_task_outlives_its_leader_and_its_agent() {
     shows(&cluster, other, &["tasks", id], "status 7");
 
     // The agent returns with another id, and without any record of the task.
-    cluster.masters[former].start();
+    cluster.masters[previous].start();
     cluster.until_replicated();
     let second = cluster.leader();
     cluster.agents[0].kill();
@@ -128,9 +128,9 @@ fn status_and_check_name_each_app_and_job_in_trouble_once() {
                        "command": { "value": format!("test -f {}", ready.display()) } });
     let sick = json!({ "id": "sick", "cmd": "sleep 600", "cpus": 0.1, "healthChecks": [test] });
     define(&cluster, &sick);
-    shows(&cluster, 0, &["apps", "sick"], "running, 1 of 1 serves");
+    shows(&cluster, 0, &["apps", "sick"], "running, 1 of 1 ready");
     fs::remove_file(&ready).unwrap();
-    // No instance serves, which is critical.
+    // No instance is ready, which is critical.
     assert_eq!(shows(&cluster, 0, &check, "App /sick is degraded").0, 2);
     assert!(cluster.says(0, &["apps"]).contains("degraded  0 of 1"));
 
@@ -188,7 +188,7 @@ fn hints_are_notes_and_a_drain_warns_of_volumes() {
 }
 
 #[test]
-fn a_missing_reserve_is_a_note_until_a_host_is_added() {
+fn missing_failover_capacity_is_a_note_until_a_host_is_added() {
     let mut cluster = Cluster::with_masters(1, &[]);
     let add = |cluster: &mut Cluster, host: &str, cpus: u32| {
         cluster.add_agent(&[
@@ -204,7 +204,7 @@ fn a_missing_reserve_is_a_note_until_a_host_is_added() {
         &cluster,
         &json!({ "id": "web", "cmd": "sleep 600", "cpus": 2, "mem": 32 }),
     );
-    let note = "Losing host a would leave 1 instance of /web without room";
+    let note = "Losing host a would leave 1 instance of /web without capacity";
     shows(&cluster, 0, &["apps"], "running  1 of 1");
     let (_, status) = shows(&cluster, 0, &["status"], note);
     for command in ["--lose=a", "--lose=rack=r-a", "--restart=/web"] {

@@ -74,7 +74,8 @@ fn no_value_of_the_variable_stops_a_master() {
     }
 }
 
-/// Earlier releases ignored it, so a forgotten value must not end the offers after an upgrade.
+/// Earlier releases ignored Mesos' variable, so a forgotten value must not stop the offers after an
+/// upgrade.
 #[test]
 fn the_variable_of_mesos_is_not_read() {
     let mut cluster = Cluster::with_masters(1, &[]);

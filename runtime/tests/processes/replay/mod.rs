@@ -120,7 +120,7 @@ fn work(cluster: &Cluster, service: &Api, cron: &Api) {
     let mut invalid = app("/invalid", 0.1, 0);
     invalid["fetch"] = json!([{ "uri": format!("http://host/ {PLANTED}") }]);
     service.post("/v2/apps", &invalid).expect(422);
-    // Its transaction needs two parts.
+    // The transaction for this app is split into two parts.
     let mut large = app("/large", 1000.0, 0);
     for name in ["A", "B", "C"] {
         large["env"][name] = json!(PLANTED.repeat(12_000));
@@ -255,7 +255,7 @@ fn refusals(bytes: &[u8], file: &Path) {
 }
 
 #[test]
-fn a_secure_cluster_replays_its_checks_of_rights_and_shows_no_secret_or_token() {
+fn a_secure_cluster_replays_its_permission_checks_and_shows_no_secret_or_token() {
     let mut cluster = SecureCluster::new(None);
     let parts = ["agent", "service"].map(|part| format!("--set={part}.recording_size=16MB"));
     cluster.init(&[&parts[0], &parts[1]]);
@@ -266,8 +266,8 @@ fn a_secure_cluster_replays_its_checks_of_rights_and_shows_no_secret_or_token() 
     let mut set = set.spawn().unwrap();
     std::io::Write::write_all(&mut set.stdin.take().unwrap(), PLANTED.as_bytes()).unwrap();
     assert!(set.wait().unwrap().success());
-    let rights = json!({ "may": ["view", "run"], "apps": ["/shop/%"], "users": ["nobody"] });
-    let token = cluster.principal("shop", &rights);
+    let permissions = json!({ "may": ["view", "run"], "apps": ["/shop/%"], "users": ["nobody"] });
+    let token = cluster.principal("shop", &permissions);
     let put = |id: &str| {
         let mut app = app(id, 0.1, 1);
         app["user"] = json!("nobody");

@@ -1,6 +1,6 @@
 //! A scheduler that uses either codec, and stores the events that it receives.
 
-use crate::support::PATIENCE;
+use crate::support::WAIT_TIMEOUT;
 use crate::support::client::Exchange;
 use crate::support::outcomes::{encoded, kinds, record};
 use serde_json::{Value, json};
@@ -58,8 +58,8 @@ impl Stream {
         }
     }
 
-    fn take(&mut self, patience: Duration) -> Option<Value> {
-        let event = match self.events.recv_timeout(patience) {
+    fn take(&mut self, timeout: Duration) -> Option<Value> {
+        let event = match self.events.recv_timeout(timeout) {
             Err(RecvTimeoutError::Disconnected) => json!({ "type": END }),
             event => event.ok()?,
         };
@@ -83,7 +83,7 @@ impl Stream {
             return event;
         }
         let began = Instant::now();
-        while began.elapsed() < PATIENCE {
+        while began.elapsed() < WAIT_TIMEOUT {
             match self.take(Duration::from_secs(1)) {
                 Some(event) if event["type"] == "OFFERS" || event["type"] == "HEARTBEAT" => {}
                 Some(event) => return event,
@@ -95,7 +95,7 @@ impl Stream {
 
     /// The next event of any type.
     pub fn first(&mut self) -> Value {
-        self.take(PATIENCE).expect("an event comes")
+        self.take(WAIT_TIMEOUT).expect("an event comes")
     }
 
     /// Checks that nothing but offers and heartbeats arrives.
@@ -109,7 +109,7 @@ impl Stream {
     /// An offer for which `good` holds. Others are passed to `decline`.
     pub fn offer(&mut self, good: impl Fn(&Value) -> bool, decline: impl Fn(&Value)) -> Value {
         let began = Instant::now();
-        while began.elapsed() < PATIENCE {
+        while began.elapsed() < WAIT_TIMEOUT {
             while let Some(offer) = self.offers.pop() {
                 if good(&offer) {
                     return offer;
@@ -125,10 +125,10 @@ impl Stream {
     }
 
     /// Any offer, if one arrives in time.
-    pub fn offer_within(&mut self, patience: Duration) -> Option<Value> {
+    pub fn offer_within(&mut self, timeout: Duration) -> Option<Value> {
         let began = Instant::now();
-        while self.offers.is_empty() && began.elapsed() < patience {
-            self.take(patience);
+        while self.offers.is_empty() && began.elapsed() < timeout {
+            self.take(timeout);
         }
         self.offers.pop()
     }

@@ -89,7 +89,7 @@ pub fn strangers(place: &Place) -> Vec<Row> {
     vec![
         refused(
             place,
-            "without its part",
+            "without the field for its type",
             None,
             &json!({ "type": "SUBSCRIBE" }),
         ),
@@ -104,9 +104,9 @@ pub fn strangers(place: &Place) -> Vec<Row> {
             with(info(&[]), "role", json!("dev")),
         ),
         bad("a role twice", info(&["dev", "dev"])),
-        bad("a role that is none", info(&["-dev"])),
+        bad("an invalid role", info(&["-dev"])),
         bad(
-            "a role that is none, alone",
+            "an invalid role as the only role",
             with(plain.clone(), "role", json!("a b")),
         ),
         bad(
@@ -115,12 +115,16 @@ pub fn strangers(place: &Place) -> Vec<Row> {
         ),
         refused(
             place,
-            "a suppressed role that it is not in",
+            "a suppressed role that the framework does not have",
             None,
             &suppressed,
         ),
-        constrained("a constraint for a role that it is not in", "ops", "r1"),
-        constrained("a constraint that is no pattern", "dev", "("),
+        constrained(
+            "a constraint for a role that the framework does not have",
+            "ops",
+            "r1",
+        ),
+        constrained("a constraint with an invalid pattern", "dev", "("),
     ]
 }
 
@@ -141,7 +145,7 @@ pub fn begin(place: &Place) -> Session {
     let nobody = json!({ "type": "REVIVE" });
     for (case, stream, call) in [
         ("without a framework's id", wrong, &nobody),
-        ("of a framework that is not there", wrong, &stranger),
+        ("of a framework that does not exist", wrong, &stranger),
         ("without a stream's id", None, &revive),
         ("with another stream's id", wrong, &revive),
     ] {
@@ -162,22 +166,26 @@ pub fn wishes(session: &mut Session) {
     };
     session.say("all roles: no offers come", of("SUPPRESS", json!([])), &[]);
     session.say(
-        "a role that it is not in: nothing",
+        "a role that the framework does not have: no effect",
         of("SUPPRESS", json!(["ops"])),
         &[],
     );
-    session.say("a role that is none", of("SUPPRESS", json!(["-x"])), &[]);
+    session.say("an invalid role", of("SUPPRESS", json!(["-x"])), &[]);
     session.say(
-        "a role that it is not in: nothing",
+        "a role that the framework does not have: no effect",
         of("REVIVE", json!(["ops"])),
         &[],
     );
-    session.say("a role that is none", of("REVIVE", json!(["-x"])), &[]);
+    session.say("an invalid role", of("REVIVE", json!(["-x"])), &[]);
     session.say("all roles: offers come", of("REVIVE", json!([])), &[]);
     session.is_offered();
     let request = json!({ "requests": [{ "resources": [] }] });
     session.say("-", json!({ "type": "REQUEST", "request": request }), &[]);
-    session.say("without its part", json!({ "type": "REQUEST" }), &[]);
+    session.say(
+        "without the field for its type",
+        json!({ "type": "REQUEST" }),
+        &[],
+    );
     let id = json!({ "value": session.framework_id });
     let update = |info: Value, more: Value| {
         let mut part = json!({ "framework_info": info });
@@ -190,7 +198,7 @@ pub fn wishes(session: &mut Session) {
     let bad = [
         ("another user", with(own(&["dev"]), "user", json!("nobody"))),
         (
-            "another checkpointing",
+            "a different `checkpoint` setting",
             with(own(&["dev"]), "checkpoint", json!(true)),
         ),
         (
@@ -208,9 +216,13 @@ pub fn wishes(session: &mut Session) {
     }
     let suppressed = json!({ "suppressed_roles": ["ops"] });
     let call = update(own(&["dev"]), suppressed.clone());
-    session.say("a suppressed role that it is not in", call, &[]);
     session.say(
-        "without its part",
+        "a suppressed role that the framework does not have",
+        call,
+        &[],
+    );
+    session.say(
+        "without the field for its type",
         json!({ "type": "UPDATE_FRAMEWORK" }),
         &[],
     );
@@ -219,7 +231,7 @@ pub fn wishes(session: &mut Session) {
         update(own(&["dev", "ops"]), suppressed),
         &[],
     );
-    session.say("the roles of before", update(own(&["dev"]), json!({})), &[]);
+    session.say("the previous roles", update(own(&["dev"]), json!({})), &[]);
 }
 
 /// More subscriptions of the same framework, and its end.
@@ -237,7 +249,7 @@ pub fn end(mut session: Session) -> Vec<Row> {
     let error: &[&str] = &["ERROR"];
     session.ends(
         "SUBSCRIBE",
-        "its own id: what the stream before is told",
+        "its own id: what the previous stream receives",
         "200",
         error,
     );
@@ -246,7 +258,7 @@ pub fn end(mut session: Session) -> Vec<Row> {
     let (status, text) = session.send(json!({ "type": "REVIVE" }));
     rows.push(Row {
         call: String::from("any but SUBSCRIBE"),
-        case: String::from("with the stream before's id"),
+        case: String::from("with the previous stream's id"),
         answer: session
             .general(&format!("{status} {text}"))
             .replace(&second.stream.id, "STREAM"),

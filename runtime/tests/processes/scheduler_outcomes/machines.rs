@@ -53,7 +53,7 @@ pub fn maintenance(session: &mut Session) {
     session.say("-", answer("ACCEPT_INVERSE_OFFERS", &id), &[]);
     session.say("a second time", answer("ACCEPT_INVERSE_OFFERS", &id), &[]);
     session.say(
-        "without its part",
+        "without the field for its type",
         json!({ "type": "ACCEPT_INVERSE_OFFERS" }),
         &[],
     );
@@ -63,12 +63,12 @@ pub fn maintenance(session: &mut Session) {
     session.say("-", answer("DECLINE_INVERSE_OFFERS", &inverse(&told)), &[]);
     let strange = json!({ "value": "nosuch" });
     session.say(
-        "one that is not there",
+        "one that does not exist",
         answer("DECLINE_INVERSE_OFFERS", &strange),
         &[],
     );
     session.say(
-        "without its part",
+        "without the field for its type",
         json!({ "type": "DECLINE_INVERSE_OFFERS" }),
         &[],
     );
@@ -76,7 +76,7 @@ pub fn maintenance(session: &mut Session) {
     session.row("-", "an operator plans it for another time", "", again);
     plan(session, None);
     let gone: &[&str] = &["RESCIND_INVERSE_OFFER"];
-    session.row("-", "an operator plans no maintenance any more", "", gone);
+    session.row("-", "an operator cancels the maintenance", "", gone);
     assert_eq!(session.send(json!({ "type": "REVIVE" })).0, 202);
     session.offer(|_| true);
 }

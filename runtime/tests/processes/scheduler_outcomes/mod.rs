@@ -1,5 +1,5 @@
 //! Tests every call of the scheduler API, in both codecs, with each of its outcomes, against a real
-//! master and a real agent. The outcomes must be those in `runtime/docs/scheduler-api.md`;
+//! master and a real agent. The outcomes must be those in `docs/reference/scheduler-api.md`;
 //! `TEPUI_REWRITE=1` rewrites that file.
 
 #![expect(
@@ -27,11 +27,12 @@ const HEAD: &str = "\
 
 A secure cluster also [checks the permissions](permissions.md#frameworks) of each caller.
 
-`POST /api/v1/scheduler` (also below `/master`), in JSON and protobuf. Made by the test
-`scheduler_outcomes`, which goes through all of it once in each codec against a real master and a
-real agent, in this order, and fails when the codecs disagree. Events are those that follow on the
-framework's stream, offers and heartbeats left out. Masters that do not lead answer 307 with
-the leader's address, or 503.
+The endpoint is `POST /api/v1/scheduler`, also available under `/master`. It accepts JSON and
+protobuf. A master that is not the leader returns 307 with the leader's address, or 503.
+
+The test `scheduler_outcomes` generates this page. It makes the calls in this order against a real
+master and agent, once in JSON and once in protobuf, and fails if the results differ. The last
+column lists the events that follow on the framework's stream, except offers and heartbeats.
 
 | Call | Case | Answer | Events |
 |---|---|---|---|
@@ -92,8 +93,8 @@ fn capabilities(codec: Codec) -> Vec<capabilities::Row> {
 const CAPABILITIES: &str = "
 ## Capabilities
 
-The agent has a GPU and disk reserved for the role `dev`, and stands in another region than the
-master. The framework is in the role `dev` and has all other capabilities.
+In these cases, the agent has a GPU and disk reserved for the role `dev`, and is in a different
+region from the master. The framework has the role `dev` and all other capabilities.
 
 | Capability | With it | Without it |
 |---|---|---|

@@ -84,7 +84,7 @@ fn reserve(session: &mut Session) {
             ERROR,
         ),
         (
-            "what is not reserved",
+            "resources that are not reserved",
             Some("bad-3"),
             amount("disk", 1.0),
             ERROR,
@@ -104,7 +104,7 @@ fn reserve(session: &mut Session) {
             "agent_id": agent, "operation_id": { "value": id }, "uuid": uuid } })
     };
     session.say(
-        "an operation that is not there",
+        "an operation that does not exist",
         acknowledge("nosuch", &status["uuid"]["value"]),
         &[],
     );
@@ -124,7 +124,7 @@ fn reserve(session: &mut Session) {
         &[],
     );
     let call = json!({ "type": "ACKNOWLEDGE_OPERATION_STATUS" });
-    session.say("without its part", call, &[]);
+    session.say("without the field for its type", call, &[]);
 }
 
 /// The master and the agent list an operation until its outcome is acknowledged.
@@ -162,14 +162,14 @@ fn feedback(session: &mut Session) {
     session.say("all, when there is none", ask(json!([])), &[]);
     let unknown: &[&str] = &["UPDATE_OPERATION_STATUS OPERATION_UNKNOWN"];
     let one = json!([{ "operation_id": { "value": "nosuch" } }]);
-    session.say("one that is not there", ask(one), unknown);
+    session.say("one that does not exist", ask(one), unknown);
     let one = json!([{ "operation_id": { "value": "nosuch" }, "agent_id": agent }]);
     session.say("one that its agent does not know", ask(one), unknown);
     let strange = json!({ "value": "nosuch" });
     let one = json!([{ "operation_id": { "value": "nosuch" }, "agent_id": strange }]);
-    session.say("one of an agent that is not there", ask(one), unknown);
+    session.say("one of an agent that does not exist", ask(one), unknown);
     session.say(
-        "without its part",
+        "without the field for its type",
         json!({ "type": "RECONCILE_OPERATIONS" }),
         &[],
     );
@@ -182,7 +182,7 @@ fn volumes(session: &mut Session) {
     let call = create(Some("bad-4"), 9999.0, "v1");
     session.accept_where("more than is reserved", call, ERROR, reserved);
     let call = about("CREATE", Some("bad-5"), disk(32.0, "dev", None));
-    session.accept_where("what is no volume", call, ERROR, reserved);
+    session.accept_where("a resource that is not a volume", call, ERROR, reserved);
     let call = create(Some("v1"), 32.0, "v1");
     let told = session.accept_where("a volume, with an id", call, FINISHED, reserved);
     let ask = json!({ "type": "RECONCILE_OPERATIONS",
@@ -200,7 +200,7 @@ fn volumes(session: &mut Session) {
         there,
     );
     let call = about("DESTROY", Some("bad-7"), disk(32.0, "dev", Some("v9")));
-    session.accept_where("a volume that is not there", call, ERROR, there);
+    session.accept_where("a volume that does not exist", call, ERROR, there);
     let call = about("DESTROY", None, disk(16.0, "dev", Some("v2")));
     let both = |offer: &Value| has(offer, 16.0, Some("v2"));
     session.accept_where("a volume, without an id", call, &[], both);
@@ -227,11 +227,11 @@ fn resize(session: &mut Session) {
     let bad = grow(Some("bad-8"), 32.0, 9999.0);
     session.accept_where("by more than is reserved", bad, ERROR, there);
     let call = grow(Some("grow"), 32.0, 16.0);
-    let told = session.accept_where("by what is reserved, with an id", call, FINISHED, there);
+    let told = session.accept_where("by reserved resources, with an id", call, FINISHED, there);
     known(session, &told);
     let more = |offer: &Value| has(offer, 48.0, Some("v1"));
     let call = grow(None, 48.0, 16.0);
-    session.accept_where("by what is reserved, without an id", call, &[], more);
+    session.accept_where("by reserved resources, without an id", call, &[], more);
     let grown = |offer: &Value| has(offer, 64.0, Some("v1"));
     let bad = shrink(Some("bad-9"), 64.0, 64.0);
     session.accept_where("by all of it", bad, ERROR, grown);

@@ -72,24 +72,32 @@ fn offers(session: &mut Session) {
     let one = |id: &str| launch(vec![task(&agent, id, json!({}))]);
     let dropped: &[&str] = &["UPDATE TASK_DROPPED REASON_INVALID_OFFERS"];
     let call = accept(&[&json!({ "id": { "value": "nosuch" } })], one("no-offer"));
-    session.say("an offer that is not there", call, dropped);
+    session.say("an offer that does not exist", call, dropped);
     session.say("no offer", accept(&[], one("no-offer")), dropped);
     let offer = session.offer(|_| true);
     let twice = accept(&[&offer, &offer], one("twice"));
-    session.say("an offer named twice", twice, dropped);
+    session.say("an offer listed twice", twice, dropped);
     let offer = session.offer(|_| true);
-    session.say("nothing: as a decline", accept(&[&offer], json!([])), &[]);
+    session.say(
+        "no operations: the same as a decline",
+        accept(&[&offer], json!([])),
+        &[],
+    );
     let call = accept(&[&offer], one("used"));
     session.say("an offer that was used", call, dropped);
     let call = json!({ "type": "ACCEPT" });
-    session.say("without its part", call, &[]);
+    session.say("without the field for its type", call, &[]);
     let offer = session.offer(|_| true);
     let filters = json!({ "refuse_seconds": 0 });
     let call = json!({ "type": "DECLINE", "decline": {
         "offer_ids": [offer["id"]], "filters": filters } });
     session.say("an offer", call.clone(), &[]);
     session.say("an offer that was declined", call, &[]);
-    session.say("without its part", json!({ "type": "DECLINE" }), &[]);
+    session.say(
+        "without the field for its type",
+        json!({ "type": "DECLINE" }),
+        &[],
+    );
     let one_of = json!([{ "type": "UNKNOWN" }]);
     session.accept("an operation of no known type", one_of, &[]);
 }
@@ -135,7 +143,7 @@ fn descriptions(session: &mut Session) {
         json!({ "health_check": { "delay_seconds": 1 } }),
     );
     bad(
-        "a check over HTTP without its part",
+        "an HTTP check without the field `http`",
         "check",
         json!({ "check": { "type": "HTTP" } }),
     );
@@ -191,12 +199,20 @@ fn places(session: &mut Session) {
     let to = json!({ "agent_id": { "value": "nosuch" }, "executor_id": { "value": "group" },
         "data": "aGVsbG8=" });
     let call = json!({ "type": "MESSAGE", "message": to });
-    session.say("to an agent that is not there", call, &[]);
-    session.say("without its part", json!({ "type": "MESSAGE" }), &[]);
+    session.say("to an agent that does not exist", call, &[]);
+    session.say(
+        "without the field for its type",
+        json!({ "type": "MESSAGE" }),
+        &[],
+    );
     let whose = json!({ "agent_id": { "value": agent }, "executor_id": { "value": "nosuch" } });
     let call = json!({ "type": "SHUTDOWN", "shutdown": whose });
-    session.say("an executor that is not there", call, &[]);
-    session.say("without its part", json!({ "type": "SHUTDOWN" }), &[]);
+    session.say("an executor that does not exist", call, &[]);
+    session.say(
+        "without the field for its type",
+        json!({ "type": "SHUTDOWN" }),
+        &[],
+    );
 }
 
 fn kills(session: &mut Session) {
@@ -207,14 +223,18 @@ fn kills(session: &mut Session) {
     };
     let here = json!({ "value": agent });
     let call = kill("nosuch", Value::Null);
-    session.say("a task that is not there", call, &["UPDATE TASK_UNKNOWN"]);
+    session.say("a task that does not exist", call, &["UPDATE TASK_UNKNOWN"]);
     let call = kill("nosuch", here.clone());
     session.say(
         "a task that its agent does not have",
         call,
         &["UPDATE TASK_GONE"],
     );
-    session.say("without its part", json!({ "type": "KILL" }), &[]);
+    session.say(
+        "without the field for its type",
+        json!({ "type": "KILL" }),
+        &[],
+    );
     let call = kill("grouped", here);
     let told = session.say("a task", call, &["UPDATE TASK_KILL"]);
     session.acknowledge(&told[0]);
@@ -222,7 +242,7 @@ fn kills(session: &mut Session) {
         session.until("TASK_KILLED");
     }
     let ended: &[&str] = &["FAILURE of executor group"];
-    session.row("-", "the last task of an executor's has ended", "", ended);
+    session.row("-", "an executor's last task has terminated", "", ended);
 }
 
 fn questions(session: &mut Session) {
@@ -234,7 +254,7 @@ fn questions(session: &mut Session) {
     session.say("a task", call, running);
     let unknown = json!([{ "task_id": { "value": "nosuch" } }]);
     session.say(
-        "a task that is not there",
+        "a task that does not exist",
         ask(unknown),
         &["UPDATE TASK_UNKNOWN"],
     );
@@ -247,9 +267,13 @@ fn questions(session: &mut Session) {
     let elsewhere = json!([{ "task_id": { "value": "x" }, "agent_id": { "value": "nosuch" } }]);
     let call = ask(elsewhere);
     session.say(
-        "a task of an agent that is not there",
+        "a task of an agent that does not exist",
         call,
         &["UPDATE TASK_UNKNOWN"],
     );
-    session.say("without its part", json!({ "type": "RECONCILE" }), &[]);
+    session.say(
+        "without the field for its type",
+        json!({ "type": "RECONCILE" }),
+        &[],
+    );
 }

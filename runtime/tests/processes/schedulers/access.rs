@@ -49,7 +49,7 @@ fn foreign_pages_and_clients_without_credentials_are_refused() {
 
 #[test]
 fn a_local_cluster_serves_both_apis_also_if_the_usual_ports_are_taken() {
-    // If this fails, another program has the port, which serves as well.
+    // If this fails, another program holds the port, which has the same effect.
     let _taken = [8080, 4400].map(|port| std::net::TcpListener::bind(("127.0.0.1", port)));
     let directory = Directory::new();
     let flags = ["--agents=1", "--resources=cpus:2;mem:512;disk:512"];

@@ -54,10 +54,10 @@ fn post_with_curl(api: &Api, definition: &str) {
 
 #[test]
 fn the_jobs_that_users_post_first_run() {
-    let Some(seeds) = shared("seeds").filter(|_| available(&["curl"])) else {
+    let Some(samples) = shared("seeds").filter(|_| available(&["curl"])) else {
         return;
     };
-    let read = |name: &str| fs::read_to_string(seeds.join(name)).unwrap();
+    let read = |name: &str| fs::read_to_string(samples.join(name)).unwrap();
     let site = Cluster::start(1, 1);
     let cron = site.cron(&[]);
     let service = site.service(&[&format!("--cron={}", cron.api.0)]);
@@ -143,8 +143,8 @@ fn a_job_without_a_command_runs_that_of_its_image() {
 
 #[test]
 fn the_documents_job_without_a_command_runs() {
-    if let Some(seeds) = shared("seeds") {
-        let read = |name: &str| fs::read_to_string(seeds.join(name)).unwrap();
+    if let Some(samples) = shared("seeds") {
+        let read = |name: &str| fs::read_to_string(samples.join(name)).unwrap();
         let script = read("hello-chronos.sh").replace("sleep 10", "");
         runs_its_image(&script, &read("chronos-job-docker.json"));
     }

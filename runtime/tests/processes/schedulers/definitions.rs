@@ -1,4 +1,4 @@
-//! What `tepui run` makes of a first definition: its user, and the hints about it.
+//! How `tepui run` handles a first definition: its user, and the hints about it.
 
 use super::pages::{file, run, says};
 use crate::support::cluster::Cluster;
@@ -88,7 +88,7 @@ fn run_reads_a_file_from_windows_and_prints_the_hints() {
 }
 
 #[test]
-fn settings_that_the_former_release_drops_are_refused_until_the_upgrade_is_over() {
+fn settings_that_the_previous_release_drops_are_refused_during_the_upgrade() {
     for (flags, is_upgraded) in [(&["--wire_version=5"][..], false), (&[], true)] {
         let site = Cluster::with_masters(1, flags);
         let _schedulers = [site.service(&[]), site.cron(&[])];

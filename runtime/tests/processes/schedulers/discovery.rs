@@ -1,4 +1,5 @@
-//! `tepui haproxy` and `tepui dns` in front of a service, while it is upgraded and processes die.
+//! `tepui haproxy` and `tepui dns` in front of an app, during a rolling update and while processes
+//! die.
 
 use crate::support::cluster::{Cluster, leader_of};
 use crate::support::needs::available;
@@ -55,8 +56,8 @@ fn app(version: &str, service_port: u16) -> Value {
 /// One request: when it began and ended, and its answer.
 type Timed = (Instant, Instant, Response);
 
-/// Clients that send one request after the other. They use POST, which HAProxy does not send again
-/// once an instance has received it.
+/// Clients that send sequential requests. They use POST, which HAProxy does not retry once an
+/// instance has received it.
 struct Load {
     exchanges: Arc<Mutex<Vec<Timed>>>,
     is_over: Arc<AtomicBool>,
@@ -179,7 +180,8 @@ fn until_named(dns_port: u16, tasks: &[Value]) {
     });
 }
 
-/// Begins the upgrade, and holds the reload of HAProxy back for longer than the first tasks drain.
+/// Starts the rolling update, and delays the reload of HAProxy for longer than the first tasks
+/// drain.
 fn upgrade_with_late_reload(api: &Api, haproxy: &Running, app: &Value) {
     api.until("/v2/balancers", "HAProxy is registered", |all| {
         all["balancers"][0].is_object()

@@ -91,14 +91,14 @@ fn the_leadership_moves_in_time() {
             for _ in 0..4 {
                 let master = with_master.then(|| site.leader());
                 master.inspect(|master| site.masters[*master].signal(signal));
-                let (former, time) = depose(&instances, signal, "job");
+                let (previous, time) = depose(&instances, signal, "job");
                 times.push(time.as_millis());
                 let master = master.map(|master| &mut site.masters[master]);
-                for node in master.into_iter().chain([&mut instances[former]]) {
+                for node in master.into_iter().chain([&mut instances[previous]]) {
                     node.kill();
                     node.start();
                 }
-                names(&instances[former].api);
+                names(&instances[previous].api);
                 for master in &site.masters {
                     master
                         .api

@@ -30,7 +30,7 @@ fn spread(api: &Api, app: &str) -> Vec<usize> {
     counts
 }
 
-/// Runs a command, and checks all the while that the four instances of `/web` serve.
+/// Runs a command, and checks throughout that the four instances of `/web` are ready.
 fn without_gap(site: &Cluster, api: &Api, words: &[&str]) -> (i32, String, String) {
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -57,11 +57,11 @@ fn tasks_move_without_a_gap() {
     (site.masters[0].api).until("/tepui/v1/apps", "the scheduler is found", |_| true);
     says(&site, &["run", &file(&site, &app("web", 1, 4))]);
 
-    // Without room, the time passes and nothing is killed.
+    // Without spare capacity, the command times out and nothing is killed.
     let drain = ["drain", &first, "--start-first", "--yes"];
     let preview = says(&site, &[&drain[..], &["--dry-run"]].concat());
     assert!(
-        preview.contains("has room, so the command waits for: 4 tasks (/web)"),
+        preview.contains("has capacity, so the command waits for: 4 tasks (/web)"),
         "{preview}"
     );
     let (code, _, errors) = without_gap(&site, api, &[&drain[..], &["--timeout=1s"]].concat());
@@ -93,7 +93,7 @@ fn tasks_move_without_a_gap() {
     api.until("/v2/apps/large", "it runs", |one| {
         one["app"]["tasksRunning"] == 1
     });
-    assert!(says(&site, &["rebalance", "--for=large"]).contains("does not wait"));
+    assert!(says(&site, &["rebalance", "--for=large"]).contains("has no waiting instances"));
 }
 
 #[test]
@@ -115,7 +115,7 @@ fn the_containers_of_a_pod_move_together() {
     assert!(says(&site, &["rebalance", "--yes"]).starts_with("Moved 1 task "));
     assert_eq!(spread(api, "pod"), [1, 1]);
     let preview = says(&site, &["drain", &first, "--start-first", "--dry-run"]);
-    assert!(preview.contains("then ended: 1 task (/pod)"), "{preview}");
+    assert!(preview.contains("then stopped: 1 task (/pod)"), "{preview}");
     says(&site, &["drain", &first, "--start-first", "--yes"]);
     assert_eq!(spread(api, "pod"), [2]);
 }

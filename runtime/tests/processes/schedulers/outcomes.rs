@@ -10,7 +10,7 @@ use serde_json::json;
 #[test]
 fn a_broken_version_returns_and_a_good_one_is_promoted() {
     let site = Cluster::start(1, 1);
-    // A deadline must be longer than the time after which a task serves.
+    // A deadline must be longer than the time after which a task counts as ready.
     let service = site.service(&["--task_min_uptime=200"]);
     let master = &site.masters[0].api;
     master.until("/tepui/v1/apps", "the scheduler is found", |_| true);
@@ -26,7 +26,10 @@ fn a_broken_version_returns_and_a_good_one_is_promoted() {
 
     // No agent has so many CPUs.
     let (code, errors) = deploy("cpus: 640\nrollout: {deadlineSeconds: 1}");
-    assert!(code == 6 && errors.contains("reverted"), "{code}: {errors}");
+    assert!(
+        code == 6 && errors.contains("rolled back"),
+        "{code}: {errors}"
+    );
     assert_eq!(app()["env"]["V"], "1.10");
     let status = says(&site, &["status"]);
     assert!(status.contains("deployment of /web failed"), "{status}");
@@ -44,7 +47,7 @@ fn a_broken_version_returns_and_a_good_one_is_promoted() {
     says(&site, &["resume", "web", "--yes"]);
     assert_eq!(app()["tasksRunning"], 3);
     says(&site, &["pause", "web", "--yes"]);
-    // It does not wait, since the deployment stays paused.
+    // The command does not wait, since the deployment stays paused.
     says(&site, &["promote", "web", "--yes"]);
     assert_eq!(app()["tasksRunning"], 3);
     let (code, _, errors) = run(&site, &["resume", "web", "--yes"]);
@@ -59,7 +62,7 @@ fn a_broken_version_returns_and_a_good_one_is_promoted() {
     assert_eq!([deploy(stuck).0, deploy(stuck).0], [1, 1]);
     let (code, errors) = deploy("cpus: 0.3\nrollout: {canaries: 1}\n---\nid: later\ncmd: sleep 9");
     assert!(
-        code == 1 && errors.contains("later definitions"),
+        code == 1 && errors.contains("remaining definitions"),
         "{errors}"
     );
     service.api.get("/v2/apps/later").expect(404);
@@ -115,7 +118,7 @@ fn a_pod_is_changed_by_the_commands_of_apps() {
     // What the editor shows can be sent back, and then replaces no task.
     let shown = || master.get("/tepui/v1/apps/shop%2Fpair").json()["definition"].take();
     let (_, same, warnings) = run(&site, &["run", &file(&site, &shown()), "--dry-run"]);
-    assert!(same.contains("No instance starts or ends"), "{same}");
+    assert!(same.contains("No instance starts or stops"), "{same}");
     assert_eq!(warnings, "");
 
     says(&site, &["scale", "shop/pair", "2", "--yes"]);

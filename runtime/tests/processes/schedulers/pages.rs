@@ -53,7 +53,7 @@ fn an_app_is_created_changed_rolled_back_and_destroyed() {
     // What the editor shows can be sent back, and then replaces no task.
     let mut app = shown()["definition"].take();
     let (_, same, warnings) = run(&site, &["run", &file(&site, &app), "--dry-run"]);
-    assert!(same.contains("No instance starts or ends"), "{same}");
+    assert!(same.contains("No instance starts or stops"), "{same}");
     assert_eq!(warnings, "");
     says(&site, &["logs", "/shop/web"]);
     assert!(says(&site, &["apps", "/shop/web"]).contains("instances from 1 to 2"));
@@ -95,7 +95,7 @@ fn an_app_is_created_changed_rolled_back_and_destroyed() {
 #[test]
 fn a_version_that_dies_at_once_replaces_nothing_and_is_never_returned_to() {
     let site = Cluster::start(1, 1);
-    // No trial ends during the test, however late the end of a task is reported.
+    // No task reaches its minimum uptime during the test, however late its exit is reported.
     let service = site.service(&["--task_min_uptime=3600000"]);
     let master = &site.masters[0].api;
     master.until("/tepui/v1/apps", "the scheduler is found", |_| true);
@@ -110,7 +110,7 @@ fn a_version_that_dies_at_once_replaces_nothing_and_is_never_returned_to() {
     });
     says(&site, &["rollback", "web", "--yes"]);
     assert_eq!(tasks(), good);
-    assert!(says(&site, &["apps", "web"]).contains("cmd (never served)"));
+    assert!(says(&site, &["apps", "web"]).contains("cmd (never ready)"));
     let (code, _, errors) = run(&site, &["rollback", "web", "--yes"]);
     assert!(code == 1 && errors.contains("--to"), "{code}: {errors}");
 

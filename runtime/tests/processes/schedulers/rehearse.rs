@@ -5,7 +5,8 @@ use crate::support::cluster::Cluster;
 use crate::support::until;
 use serde_json::json;
 
-/// The scheduler waits for no uptime, so only a program that serves at once causes no outage.
+/// The scheduler requires no minimum uptime, so only a program that is ready immediately avoids an
+/// outage.
 const AT_ONCE: &str = "--healthy-after=0s";
 
 #[test]
@@ -14,7 +15,7 @@ fn a_rehearsal_changes_nothing_and_its_verdicts_come_true() {
     let master = &site.masters[0].api;
     let service = site.service(&["--task_min_uptime=0", "--task_drain_time=0"]);
     master.until("/tepui/v1/apps", "the scheduler is found", |_| true);
-    // The agent has 8 CPUs: room for both instances, but not for a third one.
+    // The agent has 8 CPUs: enough for both instances, but not for a third one.
     let mut app = json!({
         "id": "shop", "cmd": "sleep 600", "cpus": 3, "mem": 32, "instances": 2,
         "env": { "PASSWORD": "first-password" },
@@ -38,7 +39,7 @@ fn a_rehearsal_changes_nothing_and_its_verdicts_come_true() {
     let path = file(&site, &app);
     let dry = says(&site, &["run", &path, "--dry-run"]);
     assert!(
-        dry.contains("Does not fit: no old instance may end"),
+        dry.contains("Does not fit: no old instance may stop"),
         "{dry}"
     );
     assert!(
@@ -103,7 +104,10 @@ fn further_instances_of_a_version_that_keeps_failing_do_not_fit() {
         all["app"]["lastTaskFailure"].is_object()
     });
     let preview = says(&site, &["scale", "bad", "2", "--force", "--dry-run"]);
-    assert!(preview.contains("no new instance would serve"), "{preview}");
+    assert!(
+        preview.contains("no new instance would become ready"),
+        "{preview}"
+    );
     let words = [
         "rehearse",
         "--scale=/bad=2",
@@ -151,7 +155,7 @@ fn predictions_count_earlier_definitions_and_the_flags_of_schedulers() {
 }
 
 #[test]
-fn a_file_is_rehearsed_in_turn_and_a_queued_job_may_take_freed_room() {
+fn a_file_is_rehearsed_in_order_and_a_queued_job_may_take_freed_capacity() {
     let site = Cluster::start(1, 1);
     let _service = site.service(&["--task_min_uptime=0", "--task_drain_time=0"]);
     let _cron = site.cron(&[]);

@@ -37,7 +37,7 @@ impl Site {
         });
     }
 
-    /// Leaves what a disk leaves that is not mounted: an empty directory.
+    /// Simulates an unmounted disk by leaving an empty directory.
     fn unmount(&self) {
         fs::rename(self.0.path("agent/volumes"), self.0.path("disk")).unwrap();
         fs::create_dir(self.0.path("agent/volumes")).unwrap();
@@ -198,8 +198,8 @@ fn a_volume_that_fills_up_is_shown_before_its_task_is_killed() {
         let task = site.operator().get(site.master(), &path).json();
         (task["used"]["disk"].as_f64()? >= 18.0).then_some(())
     });
-    let rights = json!({ "may": ["view"], "apps": ["/other/%"] });
-    let other = site.bearer(&site.principal("other", &rights));
+    let permissions = json!({ "may": ["view"], "apps": ["/other/%"] });
+    let other = site.bearer(&site.principal("other", &permissions));
     assert_eq!(other.get(site.agent(), "/volumes").json(), json!([]));
 
     let id = volume["paths"][0]["persistence_id"].as_str().unwrap();

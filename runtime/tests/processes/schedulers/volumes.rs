@@ -4,7 +4,7 @@ use super::pages::{file, run, says};
 use crate::support::cluster::Cluster;
 use crate::support::needs::{available, is_root};
 use crate::support::secure::SecureCluster;
-use crate::support::{PATIENCE, tepui, until};
+use crate::support::{WAIT_TIMEOUT, tepui, until};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
@@ -108,7 +108,7 @@ impl Database {
     }
 
     /// After a restore: first the replaced volume returns, and then the restored one.
-    fn take_back_twice_on_the_page(&self) {
+    fn recover_twice_in_the_web_ui(&self) {
         for count in ["0", "20000"] {
             let id = self.volumes("replaced")[0]["id"].take();
             let change = json!({ "do": "take-back", "app": "/shop/db", "volumes": id });
@@ -167,10 +167,12 @@ fn postgresql_keeps_its_rows() {
     let listed = db.site.operator().get(db.site.service(), "/v2/volumes");
     assert_eq!(listed.json()["keepSeconds"], 7 * 24 * 3600);
 
-    let rights = |may, apps| json!({ "may": [may], "apps": [apps], "users": ["nobody"] });
-    let shop = db.site.principal("shop", &rights("run", "/shop/%"));
+    let permissions = |may, apps| json!({ "may": [may], "apps": [apps], "users": ["nobody"] });
+    let shop = db.site.principal("shop", &permissions("run", "/shop/%"));
     for (name, may, apps) in [("bank", "run", "/bank/%"), ("guest", "view", "%")] {
-        let other = db.site.bearer(&db.site.principal(name, &rights(may, apps)));
+        let other = db
+            .site
+            .bearer(&db.site.principal(name, &permissions(may, apps)));
         for method in ["GET", "PUT"] {
             (other.send(db.site.agent(), method, &endpoint(&kept), &[], b"")).expect(403);
         }
@@ -191,7 +193,7 @@ fn postgresql_keeps_its_rows() {
     let refused = (db.site).run(&["volumes", "move", "/shop/db", "--to", to, "--yes"]);
     let errors = String::from_utf8_lossy(&refused.stderr);
     assert!(errors.contains("lacks free memory"), "{errors}");
-    db.take_back_twice_on_the_page();
+    db.recover_twice_in_the_web_ui();
 
     db.ask("insert into rows values (0, 'after the backup')");
     let rows = db.rows();
@@ -226,7 +228,7 @@ fn kill_during_a_fill(site: &mut Cluster, service: &Api, archive: &[u8]) -> Valu
     until("nothing is staged", || {
         is_empty(&volumes.join("doomed")).then_some(())
     });
-    let mut filling = Connection::open(site.agent(), PATIENCE).unwrap();
+    let mut filling = Connection::open(site.agent(), WAIT_TIMEOUT).unwrap();
     let head = filling.head("PUT", &endpoint(&spare), &[], Some(archive.len()));
     filling
         .write_all(&[head.as_bytes(), &archive[..1 << 20]].concat())
@@ -243,7 +245,7 @@ fn kill_during_a_fill(site: &mut Cluster, service: &Api, archive: &[u8]) -> Valu
 }
 
 fn begin_a_save(site: &Cluster, path: &str) -> Option<(Connection, Response)> {
-    let mut connection = Connection::open(site.agent(), PATIENCE).unwrap();
+    let mut connection = Connection::open(site.agent(), WAIT_TIMEOUT).unwrap();
     connection.send("GET", path, &[], b"");
     let head = Response::read_head(&mut connection.reader).unwrap();
     (head.status == 200).then_some((connection, head))
@@ -286,7 +288,7 @@ fn interrupted_transfers_leave_the_data_whole() {
     until("the task writes", || {
         directory(&old["id"]).join("nobody").metadata().ok()
     });
-    // More than the buffers of a connection take.
+    // Write more than a connection's buffers can hold.
     fs::write(directory(&old["id"]).join("large"), vec![7; 40 << 20]).unwrap();
 
     let saved = site.path("notes.tar").display().to_string();

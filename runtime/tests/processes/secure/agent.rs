@@ -25,7 +25,7 @@ fn about(kind: &str, id: &Value) -> Value {
 }
 
 #[test]
-fn a_task_has_only_the_rights_of_its_own_executor() {
+fn a_task_has_only_the_permissions_of_its_own_executor() {
     if !available(&["curl"]) {
         return;
     }
@@ -195,8 +195,8 @@ fn shop_and_bank(cluster: &SecureCluster) -> (Puppet, Puppet, Framework) {
 fn a_principal_views_and_enters_only_its_own_tasks() {
     let cluster = SecureCluster::start(&[]);
     let (shop, bank, mut framework) = shop_and_bank(&cluster);
-    let rights = json!({ "may": ["view"], "apps": ["/shop/%"] });
-    let viewer = cluster.bearer(&cluster.principal("viewer", &rights));
+    let permissions = json!({ "may": ["view"], "apps": ["/shop/%"] });
+    let viewer = cluster.bearer(&cluster.principal("viewer", &permissions));
     let agent = cluster.agent();
     let pages = [
         "/state",
@@ -238,8 +238,8 @@ fn a_principal_views_and_enters_only_its_own_tasks() {
     // Under another name, the agent has no record of the sandbox.
     framework.call("KILL", json!({ "task_id": { "value": bank.name } }));
     framework.until(&bank.name, "TASK_KILLED");
-    let rights = json!({ "may": ["view"], "roles": ["bank"] });
-    let banker = cluster.bearer(&cluster.principal("banker", &rights));
+    let permissions = json!({ "may": ["view"], "roles": ["bank"] });
+    let banker = cluster.bearer(&cluster.principal("banker", &permissions));
     let finds = |who: &Identity| {
         who.get(agent, "/sandboxes?name=vault")
             .text()
@@ -311,9 +311,9 @@ fn enters_only_its_own_tasks(
     shop: &Puppet,
     bank: &Puppet,
 ) {
-    let rights = |user: &str| json!({ "may": ["run"], "apps": ["/shop/%"], "users": [user] });
-    let runner = cluster.principal("runner", &rights("nobody"));
-    let stranger = cluster.principal("stranger", &rights("daemon"));
+    let permissions = |user: &str| json!({ "may": ["run"], "apps": ["/shop/%"], "users": [user] });
+    let runner = cluster.principal("runner", &permissions("nobody"));
+    let stranger = cluster.principal("stranger", &permissions("daemon"));
     let exec = |token: &str, flags: &[&str]| {
         let mut command = cluster.command();
         command.env("TEPUI_TOKEN", token).arg("exec").args(flags);
@@ -326,7 +326,7 @@ fn enters_only_its_own_tasks(
     until("the program runs", || {
         (exec(&runner, &[]) == "inside\n").then_some(())
     });
-    // The task's environment has its secrets, so another user needs the right to both.
+    // The task's environment contains its secrets, so another user needs both permissions.
     for token in [&runner, &stranger] {
         let refused = exec(token, &["--user=daemon"]);
         assert!(

@@ -1,4 +1,4 @@
-//! The masters as an authority: tokens, renewal, rotation, and securing a running cluster.
+//! The masters as a CA: tokens, renewal, rotation, and securing a running cluster.
 
 use crate::support::cluster::{Cluster, free_address};
 use crate::support::secure::{SecureCluster, basic};
@@ -39,7 +39,7 @@ fn stored(directory: &Path) -> api::HostIdentity {
     Directory::new(directory).identity().unwrap().unwrap()
 }
 
-/// A client with the present certificate in `directory`.
+/// A client with the current certificate in `directory`.
 fn as_host(directory: &Path) -> Identity {
     let own = stored(directory);
     let key = Directory::new(directory).key().unwrap().to_pem();
@@ -78,7 +78,7 @@ fn each_token_that_cannot_be_used_is_refused_with_its_own_cause() {
     );
     assert_eq!(Directory::new(&first).cluster_key_count(), 0);
     assert_eq!(joined.signer, None);
-    // The answer was lost.
+    // Simulate a lost response.
     fs::remove_file(first.join("identity.json")).unwrap();
     let again = join(&first, master, &once, &[]).unwrap();
     assert_eq!(again.name(), joined.name());
@@ -175,7 +175,7 @@ fn a_ticket_is_good_at_one_host_and_a_revoked_host_is_refused() {
     assert!(why.contains("was revoked"), "{why}");
     let last = json!({ "id": cluster.hosts[0].ip });
     let revoked = cluster.operator().post(master, api::REVOKE, &last);
-    refused(revoked, 409, "no majority");
+    refused(revoked, 409, "not form a majority");
     passwords_work_and_need_tls_or_a_named_network(&cluster);
 }
 
@@ -199,8 +199,8 @@ fn passwords_work_and_need_tls_or_a_named_network(cluster: &SecureCluster) {
     ask(Identity::default(), "first").expect(401);
 }
 
-/// Waits until the leader's answer at `path` is as wanted. The client is made for each attempt,
-/// since authorities change.
+/// Waits until the leader returns the expected response at `path`. Each attempt creates a new
+/// client, because the CAs change.
 fn until_answer(
     what: &str,
     (client, masters): (impl Fn() -> Identity, &[&str]),
@@ -230,7 +230,7 @@ fn hosts_renew_while_they_run_and_after_they_have_missed_their_expiry_and_a_rota
     let agent = cluster.join("agent", &[]);
     let [first, second] = [0, agent].map(|index| cluster.hosts[index].path("security"));
     let master = cluster.master().to_owned();
-    let former = stored(&second);
+    let previous = stored(&second);
     let token = cluster.token.clone();
     let masters = [master.as_str()];
     let operator = || {
@@ -242,13 +242,13 @@ fn hosts_renew_while_they_run_and_after_they_have_missed_their_expiry_and_a_rota
     until(
         "both hosts serve after their first certificates end",
         || {
-            let is_over = certificates::now() > former.validity().unwrap().until;
+            let is_over = certificates::now() > previous.validity().unwrap().until;
             let state = operator().get(&cluster.hosts[agent].agent, "/state");
             (is_over && state.status == 200).then_some(())
         },
     );
 
-    // All hosts renew when they are nudged, and the former authority is retired by itself.
+    // All hosts renew when they are notified, and the previous CA is retired automatically.
     let is_at =
         |number: u64| move |it: &Value| it["authority"] == number && it["is_rotating"] == false;
     until_answer(
@@ -285,13 +285,13 @@ fn hosts_renew_while_they_run_and_after_they_have_missed_their_expiry_and_a_rota
     });
     let is_done = |status: &Value| is_at(3)(status) && status["behind"] == json!([]);
     until_answer("no host is behind", leader, (api::STATUS, None), is_done);
-    // The master may have stopped before it stored that the former authority is retired.
-    until("both trust the same authority", || {
+    // The master may have stopped before it stored that the previous CA is retired.
+    until("both trust the same CA", || {
         (stored(&second).authorities == stored(&first).authorities).then_some(())
     });
 }
 
-/// Three masters that were open, and are being secured. Returns the operator's token.
+/// Starts to secure an insecure cluster of three masters. Returns the operator's token.
 fn enable(cluster: &Cluster) -> String {
     let answer = Identity::default().post(cluster.leading(), api::ENABLE, &json!({}));
     let token = answer.expect(200).json()["token"].take();
@@ -344,12 +344,12 @@ fn a_running_cluster_becomes_secure_and_its_task_keeps_its_process() {
         &["127.0.0.1"],
     )
     .unwrap();
-    let rights = json!({
+    let permissions = json!({
         "may": ["run"], "schedulers": ["service/marathon"], "roles": ["%"], "users": ["%", "root"]
     });
     post(
         api::PRINCIPALS,
-        json!([{ "name": "apps", "rights": rights }]),
+        json!([{ "name": "apps", "rights": permissions }]),
     );
     let own = post(
         api::TOKENS,
@@ -365,7 +365,7 @@ fn a_running_cluster_becomes_secure_and_its_task_keeps_its_process() {
     post(api::ENFORCE, json!({}));
 
     for address in all.iter().copied().chain([cluster.agent(), &service.api.0]) {
-        until("callers without a name are refused", || {
+        until("unauthenticated callers are refused", || {
             (Identity::default().get(address, "/state").status == 401).then_some(())
         });
     }
@@ -394,7 +394,7 @@ fn masters_with_expired_certificates_elect_a_leader_with_one_that_has_missed_a_r
     let all = addresses(&cluster);
     let all: Vec<&str> = all.iter().map(String::as_str).collect();
     let directories = [0, 1, 2].map(|index| cluster.masters[index].work_dir.join("security"));
-    // The first authority verifies the later ones.
+    // The first CA verifies the later ones.
     let trusted = stored(&directories[0]).authorities;
     let operator = || Identity::tls(&trusted, None).unwrap().bearer(&token);
     let leader = (&operator, &all[..]);
@@ -409,7 +409,7 @@ fn masters_with_expired_certificates_elect_a_leader_with_one_that_has_missed_a_r
     let is_left = |status: &Value| status["behind"].as_array().unwrap().len() == 1;
     until_answer("two have renewed", leader, (api::STATUS, None), is_left);
     post(api::RETIRE, json!({ "force": true }));
-    until("the former authority is refused", || {
+    until("the previous CA is refused", || {
         let trusted = certificates::from_pem(&stored(&directories[1]).authorities).unwrap();
         (trusted.len() == 1).then_some(())
     });
@@ -431,7 +431,7 @@ fn an_agent_with_a_mistyped_directory_or_token_does_not_start() {
     let missing = format!("--security_dir={}", cluster.path("missing").display());
     for (flag, cause) in [
         (missing.as_str(), "has no identity"),
-        ("--join_token=tepui_agent_hunter2", "that is no token"),
+        ("--join_token=tepui_agent_hunter2", "the token is invalid"),
     ] {
         let mut agent = cluster.agent_node(&free_address(), 0, &[flag]);
         agent.start();

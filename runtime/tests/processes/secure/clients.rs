@@ -57,9 +57,9 @@ fn marathon_python_and_prometheus_work_with_tokens() {
     ]);
     let _prometheus = Running::start(&mut prometheus, &cluster.path("prometheus.log"));
 
-    let rights =
+    let permissions =
         json!({ "may": ["run"], "apps": ["/shop/%"], "users": ["www"], "secrets": ["shop/%"] });
-    python.env("TOKEN", cluster.principal("shop", &rights));
+    python.env("TOKEN", cluster.principal("shop", &permissions));
     python.args(["-c", MARATHON, &format!("https://{}", cluster.service())]);
     let output = python.arg(cluster.authority_file()).output().unwrap();
     assert!(output.status.success(), "{output:?}");

@@ -46,7 +46,7 @@ fn names(lines: &str, key: &str) -> Vec<String> {
 }
 
 #[test]
-fn client_commands_work_with_a_token_and_name_the_cure_without_one() {
+fn client_commands_work_with_a_token_and_suggest_a_fix_without_one() {
     let mut cluster = SecureCluster::start(&[]);
     // Tasks must run on the second host, because only its agent receives tickets.
     cluster.says(&["deactivate", "127.0.0.1", "--yes"]);
@@ -236,15 +236,15 @@ fn a_login_is_stored_and_found_by_the_pin_also_after_a_rotation() {
 
     let open = Cluster::with_masters(1, &[]);
     let elsewhere = format!("whoami --master={}", open.address(open.leader()));
-    assert!(says(stranger(&cluster), &elsewhere).contains("asks for no name"));
+    assert!(says(stranger(&cluster), &elsewhere).contains("does not require authentication"));
     let (_, why) = ends(holder(&cluster, &token), &elsewhere, 4);
     assert!(why.contains("does not speak TLS"), "{why}");
 
-    let former = says(operator(), "authority");
-    assert_eq!(former, cluster.authority().trim());
+    let previous = says(operator(), "authority");
+    assert_eq!(previous, cluster.authority().trim());
     ends(operator(), "authority rotate", 5);
     says(operator(), "authority rotate --yes");
-    assert!(!says(operator(), "authority").contains(&former));
+    assert!(!says(operator(), "authority").contains(&previous));
     assert_eq!(
         names(&says(stranger(&cluster), "whoami --json"), "name"),
         ["ana"]

@@ -1,6 +1,6 @@
 //! The gate in front of every server: routes, streams, floods and the audit log.
 
-use crate::support::PATIENCE;
+use crate::support::WAIT_TIMEOUT;
 use crate::support::secure::{SecureCluster, basic};
 use crate::support::until;
 use serde_json::{Value, json};
@@ -8,7 +8,7 @@ use tepui_node::access::PERMITS_MAX;
 use tepui_testkit::http::{Connection, IN_JSON, Response, read_record};
 use tepui_testkit::identity::Identity;
 
-/// These tell only that a server runs, which one leads, or where the login is.
+/// Routes that reveal only that a server is running, which one leads, or where to log in.
 const OPEN: [&str; 9] = [
     "/health",
     "/version",
@@ -21,10 +21,10 @@ const OPEN: [&str; 9] = [
     "/ui/logout",
 ];
 
-/// These check a secret in the request, and refuse one that is empty.
+/// Routes that check a secret in the request, and refuse an empty one.
 const WITH_OWN_SECRET: [&str; 2] = ["/security/join", "/security/renew"];
 
-/// Every name may use these. They are about the caller, or tell how to reach the cluster.
+/// Routes for any authenticated caller. They describe the caller, or how to reach the cluster.
 const FOR_ANY_NAME: [&str; 7] = [
     "/security/whoami",
     "/security/login",
@@ -35,10 +35,10 @@ const FOR_ANY_NAME: [&str; 7] = [
     "/master/",
 ];
 
-/// These are what agents need. Other tests check what they give to which agent.
+/// Routes that agents need. Other tests check what they return to which agent.
 const FOR_AGENTS: [&str; 2] = ["/security/whois", "/security/secrets/fetch"];
 
-/// A valid request, for the routes where the call decides which right is needed.
+/// A valid request, for the routes where the required permission depends on the call.
 fn body_for(path: &str) -> Value {
     let framework = json!({ "framework_info": { "user": "www", "name": "x" } });
     match path {
@@ -58,7 +58,7 @@ fn is_expected(path: &str, who: &str, refusal: u16, answer: &Response) -> bool {
         || is(&OPEN)
         || is(&WITH_OWN_SECRET) && (400..500).contains(&answer.status)
         || has_name && (FOR_ANY_NAME.contains(&path) || answer.status == 405)
-        // The page has no such address.
+        // The web UI has no such path.
         || has_name && path == "/ui/x" && answer.status == 404
         || who == "an agent" && is(&FOR_AGENTS)
         || ["/", "/ui"].contains(&path) && answer.body.is_empty()
@@ -76,7 +76,7 @@ fn filled(pattern: &str) -> String {
 }
 
 #[test]
-fn every_route_refuses_callers_without_a_name_and_without_rights() {
+fn every_route_refuses_unauthenticated_and_unauthorized_callers() {
     let mut cluster = SecureCluster::start(&[]);
     let agent = cluster.join("agent", &[]);
     let audit = cluster.operator().get(cluster.master(), "/security/audit");
@@ -90,7 +90,7 @@ fn every_route_refuses_callers_without_a_name_and_without_rights() {
             401,
         ),
         (
-            "no rights",
+            "no permissions",
             cluster.bearer(&cluster.principal("none", &json!({}))),
             403,
         ),
@@ -137,8 +137,8 @@ fn every_route_refuses_callers_without_a_name_and_without_rights() {
 #[test]
 fn a_deleted_principal_loses_its_streams_and_the_audit_log_has_what_it_did() {
     let cluster = SecureCluster::start(&[]);
-    let rights = json!({ "may": ["run"], "apps": ["/shop/%"], "users": ["www"] });
-    let token = cluster.principal("shop", &rights);
+    let permissions = json!({ "may": ["run"], "apps": ["/shop/%"], "users": ["www"] });
+    let token = cluster.principal("shop", &permissions);
     let shop = cluster.bearer(&token);
     let service = cluster.service();
     let app = |id: &str| json!({ "id": id, "cmd": "true", "user": "www", "instances": 0 });
@@ -168,7 +168,7 @@ fn a_deleted_principal_loses_its_streams_and_the_audit_log_has_what_it_did() {
     let refused = viewer.post(service, "/v2/volumes", &json!({})).expect(403);
     assert!(refused.text().contains("may not update_apps anywhere"));
 
-    let mut events = Connection::open_as(&shop, service, PATIENCE).unwrap();
+    let mut events = Connection::open_as(&shop, service, WAIT_TIMEOUT).unwrap();
     events.send("GET", "/v2/events", &[("Accept", "text/event-stream")], b"");
     let streams_are = |count: &str| {
         let metrics = cluster
@@ -198,7 +198,7 @@ fn a_deleted_principal_loses_its_streams_and_the_audit_log_has_what_it_did() {
 fn a_stream_ends_when_its_token_expires(cluster: &SecureCluster) {
     cluster.principal("viewer", &json!({ "may": ["view"], "roles": ["%"] }));
     let (mut stream, viewer) = cluster.with_short_token("viewer", |viewer| {
-        let mut stream = Connection::open_as(viewer, cluster.master(), PATIENCE).unwrap();
+        let mut stream = Connection::open_as(viewer, cluster.master(), WAIT_TIMEOUT).unwrap();
         stream.send("POST", "/api/v1", IN_JSON, br#"{"type":"SUBSCRIBE"}"#);
         (Response::read_head(&mut stream.reader).ok()?.status == 200)
             .then(|| (stream, viewer.clone()))
@@ -219,7 +219,7 @@ fn flood(who: &Identity, master: &str, path: &str) -> Vec<Connection> {
     const THREADS: usize = 16;
     // A body has a time limit, so the slow handshakes are done before the first request begins.
     let open = |_| {
-        let mut connection = Connection::open_as(who, master, PATIENCE).unwrap();
+        let mut connection = Connection::open_as(who, master, WAIT_TIMEOUT).unwrap();
         connection.ask("GET", "/health", &[], b"").unwrap();
         connection
     };
@@ -247,11 +247,11 @@ fn flood(who: &Identity, master: &str, path: &str) -> Vec<Connection> {
 }
 
 #[test]
-fn a_flood_of_one_principal_leaves_room_for_others() {
+fn a_flood_from_one_principal_does_not_block_others() {
     let cluster = SecureCluster::start(&[]);
-    let rights = json!({ "may": ["view"], "roles": ["%"], "apps": ["%"], "jobs": ["%"] });
+    let permissions = json!({ "may": ["view"], "roles": ["%"], "apps": ["%"], "jobs": ["%"] });
     let plain = |name: &str| {
-        Identity::default().authorized(&basic(name, &cluster.principal(name, &rights)))
+        Identity::default().authorized(&basic(name, &cluster.principal(name, &permissions)))
     };
     let eager = plain("eager");
     let other = plain("other");
@@ -268,6 +268,6 @@ fn a_flood_of_one_principal_leaves_room_for_others() {
     until("its places are free", || {
         (eager.get(master, "/state").status == 200).then_some(())
     });
-    // Callers without a name are counted by their address.
+    // Unauthenticated callers are counted by their address.
     flood(&cluster.anonymous(), master, "/security/join");
 }

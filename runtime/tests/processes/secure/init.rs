@@ -312,7 +312,7 @@ fn a_host_starts_again_without_arguments_and_keeps_its_tasks() {
             .len()
             >= 16 << 20
     );
-    // A service manager runs each part alone.
+    // A service manager runs each component separately.
     cluster.hosts[0].stop();
     cluster.launch(0, &["start", "master"]);
     cluster.leader();
@@ -321,7 +321,7 @@ fn a_host_starts_again_without_arguments_and_keeps_its_tasks() {
 }
 
 #[test]
-fn a_directory_or_a_token_that_does_not_fit_is_refused_with_the_cure() {
+fn a_wrong_directory_or_token_is_refused_with_a_fix() {
     let mut cluster = SecureCluster::start(&[]);
     let line = join_line(&cluster);
     let new = cluster.add_host();
@@ -341,7 +341,7 @@ fn a_directory_or_a_token_that_does_not_fit_is_refused_with_the_cure() {
     let swapped = refusal(&cluster, new, &["join", token, &master]);
     assert!(swapped.contains("comes first") && !swapped.contains(token));
     let of_user = join(&cluster, &cluster.token);
-    contains(&refusal(&cluster, new, &of_user), "the token of a user");
+    contains(&refusal(&cluster, new, &of_user), "this is a user's token");
     let wrong = format!("{}{:032}", &token[..token.len() - 32], 0);
     let wrong = join(&cluster, &wrong);
     contains(&refusal(&cluster, new, &wrong), "cannot join");
@@ -362,14 +362,14 @@ fn a_directory_or_a_token_that_does_not_fit_is_refused_with_the_cure() {
         assert_eq!(cluster.hosts[new].node.wait(), 0);
         fs::remove_file(cluster.hosts[new].path(lost)).unwrap();
         if lost.starts_with("security") {
-            // Without an identity no part starts, for it would be open.
+            // Without an identity no component starts, because it would be insecure.
             contains(&refusal(&cluster, new, &["start"]), "has no identity");
             fs::remove_file(&file).unwrap();
         }
     }
     contains(&refusal(&cluster, new, &["init"]), "has joined a cluster");
     let moved = refusal(&cluster, new, &["join", "--agent_port=1"]);
-    contains(&moved, "another port in [agent]: change it in");
+    contains(&moved, "a different port in [agent]: change it in");
     let of_master = cluster.new_token(&json!({ "purpose": "master" }));
     let promoted = refusal(&cluster, new, &["join", &master, &of_master]);
     contains(&promoted, "has joined as an agent");
@@ -383,7 +383,7 @@ fn a_directory_or_a_token_that_does_not_fit_is_refused_with_the_cure() {
         contains(&refusal(&cluster, new, &["start"]), &why);
     }
     fs::remove_file(&file).unwrap();
-    // The starts above have left these.
+    // The starts above created these directories.
     for name in ["agent", "logs"] {
         fs::remove_dir_all(cluster.hosts[new].path(name)).unwrap();
     }

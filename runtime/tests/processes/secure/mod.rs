@@ -1,4 +1,4 @@
-//! Clusters that `tepui init` has made: names, rights and secrets.
+//! Clusters created by `tepui init`: authentication, permissions and secrets.
 mod transport;
 
 mod agent;
@@ -8,8 +8,8 @@ mod peers;
 mod authority;
 mod clients;
 mod commands;
-mod former;
 mod gate;
+mod previous_release;
 mod rotation;
 mod secrets;
 mod trust;

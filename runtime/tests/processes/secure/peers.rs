@@ -3,7 +3,7 @@
 use crate::support::cluster::Cluster;
 use crate::support::framework::{Framework, default_executor, little, task};
 use crate::support::secure::{SecureCluster, basic};
-use crate::support::{PATIENCE, until};
+use crate::support::{WAIT_TIMEOUT, until};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -70,7 +70,7 @@ impl Native {
 
     /// The next message, or why the connection has ended.
     fn next<T: DeserializeOwned>(&mut self) -> Result<T, String> {
-        let reading = async { tokio::time::timeout(PATIENCE, self.reader.next()).await };
+        let reading = async { tokio::time::timeout(WAIT_TIMEOUT, self.reader.next()).await };
         match self.runtime.block_on(reading).expect("the master answers") {
             Ok(message) => message.ok_or_else(|| String::from("closed")),
             Err(error) => Err(error.to_string()),
@@ -231,7 +231,7 @@ fn retries_are_refused_and_audited_once(
 }
 
 #[test]
-fn a_scheduler_needs_its_right_and_its_token_for_as_long_as_it_runs() {
+fn a_scheduler_needs_its_permission_and_its_token_for_as_long_as_it_runs() {
     let cluster = SecureCluster::start(&[]);
     let token = cluster.principal("ci", &json!({ "may": ["run"], "schedulers": ["own"] }));
     let mut other = Native::open(
@@ -260,9 +260,9 @@ fn a_scheduler_needs_its_right_and_its_token_for_as_long_as_it_runs() {
     };
     until_sent("Lead");
     cluster.principal("ci", &json!({ "may": ["run"] }));
-    until_sent("lost the right");
+    until_sent("lost the permission");
 
-    cluster.principal("ci", &rights());
+    cluster.principal("ci", &permissions());
     let events = cluster.with_short_token("ci", |ci| {
         Some(refusal(ci, &cluster, &info(&json!({})))).filter(|all| all.contains("SUBSCRIBED"))
     });
@@ -288,16 +288,16 @@ fn info(more: &Value) -> Value {
     info
 }
 
-fn rights() -> Value {
+fn permissions() -> Value {
     json!({ "may": ["run"], "roles": ["ci"], "users": ["nobody"], "host_paths": ["/var/cache:ro"] })
 }
 
 #[test]
 fn a_framework_belongs_to_its_principal_and_ends_its_stream_with_its_token() {
     let cluster = SecureCluster::start(&[]);
-    let token = cluster.principal("ci", &rights());
+    let token = cluster.principal("ci", &permissions());
     let ci = cluster.anonymous().authorized(&basic("ci", &token));
-    let bo = cluster.bearer(&cluster.principal("bo", &rights()));
+    let bo = cluster.bearer(&cluster.principal("bo", &permissions()));
     let id = Framework::subscribe_as(&ci, cluster.master(), &info(&json!({}))).id;
     let built_in = state(&cluster)["frameworks"][0]["id"].clone();
     cluster.hosts[0].restart_part("master");
@@ -344,8 +344,8 @@ fn a_framework_belongs_to_its_principal_and_ends_its_stream_with_its_token() {
     let renamed = info(&json!({ "id": { "value": id }, "name": "marathon" }));
     let renamed = json!({ "framework_info": renamed });
     assert_eq!(framework.call("UPDATE_FRAMEWORK", renamed), 403);
-    // More rights do not end a subscription.
-    let mut more = rights();
+    // Granting more permissions does not close a subscription.
+    let mut more = permissions();
     more["roles"] = json!(["ci", "more"]);
     cluster.principal("ci", &more);
     let update =
@@ -375,7 +375,7 @@ fn volume(path: &str) -> Value {
 #[test]
 fn a_hostile_framework_launches_only_what_its_principal_may() {
     let cluster = SecureCluster::start(&[]);
-    let ci = cluster.bearer(&cluster.principal("ci", &rights()));
+    let ci = cluster.bearer(&cluster.principal("ci", &permissions()));
     let mut framework = Framework::subscribe_as(&ci, cluster.master(), &info(&json!({})));
     let linux = |info: Value| json!({ "type": "MESOS", "linux_info": info });
     let secret = json!({ "type": "REFERENCE", "reference": { "name": "db" } });
@@ -460,7 +460,7 @@ fn peers_without_a_name_are_cut_when_the_cluster_becomes_secure() {
         framework
             .next("ERROR")
             .to_string()
-            .contains("proved no name")
+            .contains("is not authenticated")
     );
     until("the agent is cut", || {
         let agents = operator.get(master, "/slaves").json();

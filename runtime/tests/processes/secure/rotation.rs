@@ -1,4 +1,4 @@
-//! Replacing the authority and the cluster key of a running cluster.
+//! Rotating the CA and the cluster key of a running cluster.
 
 use crate::support::secure::SecureCluster;
 use crate::support::until;
@@ -11,7 +11,7 @@ use tepui_security::certificates::{self, Authority};
 use tepui_security::secrets::{self, Set, Value};
 
 #[test]
-fn the_operators_own_authority_and_a_new_key_replace_the_former_ones_at_once() {
+fn the_operators_own_ca_and_a_new_key_replace_the_previous_ones_at_once() {
     let mut cluster = SecureCluster::start(&[]);
     let agent = cluster.join("agent", &[]);
     let name = String::from("db");
@@ -26,15 +26,15 @@ fn the_operators_own_authority_and_a_new_key_replace_the_former_ones_at_once() {
         .unwrap()
         .flatten()
         .map(|file| file.path());
-    let former_key = files.find(|path| path.to_str().unwrap().contains("/cluster-"));
-    let former_host = cluster.as_host(agent);
+    let previous_key = files.find(|path| path.to_str().unwrap().contains("/cluster-"));
+    let previous_host = cluster.as_host(agent);
 
     let own = Authority::new(certificates::now()).unwrap();
     let certificate = certificates::to_pem(&[own.certificate()]);
     let request = json!({ "own": { "certificate": certificate, "key": own.key().to_pem() } });
     cluster.post(api::ROTATE, &request);
-    // The certificates last for weeks, so only the nudges make the hosts renew.
-    until("all hosts trust only the new authority", || {
+    // The certificates last for weeks, so only the masters' notifications make the hosts renew.
+    until("all hosts trust only the new CA", || {
         let mut trusted = cluster
             .hosts
             .iter()
@@ -42,8 +42,8 @@ fn the_operators_own_authority_and_a_new_key_replace_the_former_ones_at_once() {
             .map(|path| fs::read_to_string(path).unwrap());
         trusted.all(|pem| pem == certificate).then_some(())
     });
-    until("a certificate of the former authority is refused", || {
-        (former_host.get(cluster.master(), api::WHOAMI).status == 401).then_some(())
+    until("a certificate of the previous CA is refused", || {
+        (previous_host.get(cluster.master(), api::WHOAMI).status == 401).then_some(())
     });
     let operator = cluster.operator();
     let shown = operator.get(cluster.master(), api::AUTHORITY).expect(200);
@@ -54,10 +54,10 @@ fn the_operators_own_authority_and_a_new_key_replace_the_former_ones_at_once() {
     no_key_or_credential_is_stored_in_clear(&cluster, &own);
 
     cluster.hosts[0].stop();
-    fs::remove_file(former_key.unwrap()).unwrap();
+    fs::remove_file(previous_key.unwrap()).unwrap();
     cluster.start_host(0);
     assert_eq!(version(&cluster), Some(first_version));
-    // The saved token has the pin of the former authority.
+    // The saved token pins the previous CA.
     assert!(cluster.says(&["whoami"]).contains("operator"));
 }
 

@@ -101,7 +101,7 @@ fn apps_and_jobs_wait_for_a_secret_and_follow_it_and_nothing_reveals_it() {
 
     post_and_see_them_wait(&cluster);
     let warnings = set(cluster.command(), "shop/db", b"first\n");
-    assert!(warnings.contains("newline was removed") && !warnings.contains("open"));
+    assert!(warnings.contains("newline was removed") && !warnings.contains("insecure"));
     serving(&cluster, "first");
     set(cluster.command(), "shop/db", VALUE.as_bytes());
     let task = serving(&cluster, VALUE);
@@ -281,7 +281,7 @@ fn search(directory: &Path) -> usize {
 }
 
 #[test]
-fn only_the_host_of_a_task_gets_its_secrets_and_rights_cover_names() {
+fn only_the_host_of_a_task_gets_its_secrets_and_permissions_cover_names() {
     if !is_root() {
         return;
     }
@@ -368,7 +368,7 @@ fn launch_while_the_leader_changes(cluster: &SecureCluster) {
 }
 
 #[test]
-fn an_open_cluster_keeps_its_secrets_for_any_framework_when_its_leader_is_lost() {
+fn an_insecure_cluster_keeps_its_secrets_for_any_framework_when_its_leader_is_lost() {
     let mut cluster = Cluster::start(3, 1);
     let first = cluster.leader();
     for (name, input) in [
@@ -377,7 +377,7 @@ fn an_open_cluster_keeps_its_secrets_for_any_framework_when_its_leader_is_lost()
     ] {
         let mut command = tepui();
         command.env("TEPUI_MASTER", cluster.address((first + 1) % 3));
-        assert!(set(command, name, input).contains("This cluster is open"));
+        assert!(set(command, name, input).contains("This cluster is insecure"));
     }
     cluster.masters[first].kill();
     let leader = cluster.until_agents();

@@ -2,7 +2,7 @@
 
 use crate::support::needs::{again, available};
 use crate::support::secure::SecureCluster;
-use crate::support::{Directory, PATIENCE, free_ports, tepui, until};
+use crate::support::{Directory, WAIT_TIMEOUT, free_ports, tepui, until};
 use parking_lot::Mutex;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -65,7 +65,7 @@ fn curl_openssl_and_python_verify_every_server() {
         let url = format!("https://{address}{path}");
         let answer = says("curl", &[&curl[..], &[&url]].concat());
         assert!(!answer.contains("http://127."), "{answer}");
-        // Without the authority, curl ends with its code for a certificate that is not trusted.
+        // Without the CA certificate, curl exits with its code for an untrusted certificate.
         assert_eq!(
             run("curl", &["--noproxy", "*", &url]).status.code(),
             Some(60)
@@ -227,7 +227,7 @@ fn a_token_reaches_only_masters_wherever_a_command_is_redirected() {
 
 #[test]
 fn a_secure_process_follows_no_redirect_of_an_agent() {
-    // The setup is that of the whole process, and other tests need an open one.
+    // The TLS setup applies to the whole process, and other tests need an insecure setup.
     if !again(
         module_path!(),
         "a_secure_process_follows_no_redirect_of_an_agent",
@@ -250,7 +250,7 @@ fn a_secure_process_follows_no_redirect_of_an_agent() {
     assert_eq!(answer.unwrap().status, 307);
     assert!(received.lock().is_empty());
     // The health check of a task stays plain.
-    let checked = tepui_http::cluster::status(None, &master, "/health", PATIENCE);
+    let checked = tepui_http::cluster::status(None, &master, "/health", WAIT_TIMEOUT);
     assert_eq!(runtime.block_on(checked), Ok(200));
     assert!(!received.lock()[0].0);
 }

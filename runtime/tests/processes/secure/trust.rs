@@ -1,9 +1,9 @@
-//! What ends with a password, a host or an authority, and what is left after a loss.
+//! What is revoked together with a password, a host or a CA, and what remains after a loss.
 
 use crate::support::cluster::Cluster;
 use crate::support::needs::available;
 use crate::support::secure::{SecureCluster, basic};
-use crate::support::{PATIENCE, until};
+use crate::support::{WAIT_TIMEOUT, until};
 use serde_json::{Value, json};
 use std::fs;
 use std::io::Read;
@@ -23,7 +23,7 @@ use tepui_testkit::identity::Identity;
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 
-/// Begins a rotation to an authority whose key the test has. Returns it, also in PEM.
+/// Starts a rotation to a CA whose key the test holds. Returns the CA, and its certificate in PEM.
 fn rotate(cluster: &SecureCluster) -> (Authority, String) {
     let new = Authority::new(certificates::now()).unwrap();
     let pem = certificates::to_pem(&[new.certificate()]);
@@ -33,7 +33,7 @@ fn rotate(cluster: &SecureCluster) -> (Authority, String) {
 }
 
 fn until_trusted_alone(cluster: &SecureCluster, pem: &str) {
-    until("only the new authority is trusted", || {
+    until("only the new CA is trusted", || {
         (cluster.authority() == pem).then_some(())
     });
 }
@@ -53,7 +53,7 @@ fn join(cluster: &SecureCluster, token: &str, name: &str) -> (Directory, api::Ho
 }
 
 #[test]
-fn open_connections_lose_the_names_of_a_retired_authority() {
+fn open_connections_lose_identities_from_a_retired_ca() {
     let cluster = SecureCluster::start(&[]);
     let (stolen, pem) = rotate(&cluster);
     until_trusted_alone(&cluster, &pem);
@@ -88,8 +88,8 @@ fn open_connections_lose_the_names_of_a_retired_authority() {
     });
     let flags = |open: &mut Connection| open.ask("GET", "/flags", &[], b"").unwrap();
     let mut all = [cluster.master(), cluster.agent()].map(|address| {
-        until("the server trusts the authority", || {
-            let mut open = Connection::open_as(&client, address, PATIENCE).ok()?;
+        until("the server trusts the CA", || {
+            let mut open = Connection::open_as(&client, address, WAIT_TIMEOUT).ok()?;
             (flags(&mut open).status == 200).then_some(open)
         })
     });
@@ -103,7 +103,7 @@ fn open_connections_lose_the_names_of_a_retired_authority() {
     let cut = until("the link is cut", || {
         let lines = cluster.operator().get(cluster.master(), "/security/audit");
         let lines: Vec<Value> = serde_json::from_slice(&lines.body).ok()?;
-        let is_cut = |line: &Value| line["refusal"] == "Its authority was retired.";
+        let is_cut = |line: &Value| line["refusal"] == "Its CA was retired.";
         Some(lines.into_iter().filter(is_cut).collect::<Vec<_>>()).filter(|cut| !cut.is_empty())
     });
     // The host's own agent and schedulers stay connected.
@@ -181,7 +181,7 @@ fn a_request_that_began_before_the_cluster_was_secure_makes_no_token_and_no_secr
         ("Expect", "100-continue"),
     ];
     let begun = [api::TOKENS, secrets::SET].map(|path| {
-        let mut slow = Connection::open(cluster.master(), PATIENCE).unwrap();
+        let mut slow = Connection::open(cluster.master(), WAIT_TIMEOUT).unwrap();
         let head = slow.head("POST", path, &headers, Some(body.len()));
         slow.write_all(head.as_bytes()).unwrap();
         // The master asks for the body when the request has passed the gate.
@@ -299,7 +299,7 @@ fn the_renewals_of_a_rotation_share_changes() {
 }
 
 #[test]
-fn an_authority_with_the_subject_of_a_former_one_is_refused() {
+fn a_ca_with_the_subject_of_a_previous_one_is_refused() {
     if !available(&["openssl"]) {
         return;
     }

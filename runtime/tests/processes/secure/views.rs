@@ -1,4 +1,4 @@
-//! What principals see and may change at a master: Mesos' APIs, the page, and its login.
+//! What principals can see and change at a master: Mesos' APIs, the web UI, and its login.
 
 use crate::browser::{has_browser, scripts};
 use crate::support::client::Exchange;
@@ -100,7 +100,7 @@ fn principals_see_and_change_only_what_is_theirs() {
     views_of_the_master_are_refused(&teams);
     sandboxes_belong_to_their_apps(&teams);
     links_do_not_lead_into_other_sandboxes(&teams);
-    changes_need_the_right_to_their_object(&teams);
+    changes_require_a_permission_on_their_object(&teams);
     the_stream_is_filtered(&teams);
     tasks_are_killed_by_their_own_team(&teams);
 }
@@ -199,10 +199,11 @@ fn acls_filter_by_user(teams: &Teams) {
             { "action": "view_tasks", "objects": [user], "allows": true },
             { "action": "view_tasks", "objects": null, "allows": false },
         ]);
-        let rights = json!({ "may": ["view"], "acls": { "rules": rules, "permissive": true } });
+        let permissions =
+            json!({ "may": ["view"], "acls": { "rules": rules, "permissive": true } });
         let who = teams
             .cluster
-            .bearer(&teams.cluster.principal(user, &rights));
+            .bearer(&teams.cluster.principal(user, &permissions));
         for what in ["/tasks", "/tepui/v1/tasks"] {
             let (status, text) = view(&who, teams.cluster.master(), what);
             assert_eq!(
@@ -274,7 +275,7 @@ fn links_do_not_lead_into_other_sandboxes(teams: &Teams) {
     }
 }
 
-fn changes_need_the_right_to_their_object(teams: &Teams) {
+fn changes_require_a_permission_on_their_object(teams: &Teams) {
     let master = teams.cluster.master();
     let operator = teams.cluster.operator();
     let agent = operator.get(master, "/slaves").json()["slaves"][0]["id"].clone();
@@ -378,7 +379,7 @@ fn follower(cluster: &mut SecureCluster) -> String {
 }
 
 #[test]
-fn a_follower_logs_in_and_passes_on_the_rights() {
+fn a_follower_logs_in_and_forwards_the_permissions() {
     let (mut cluster, shop) = start();
     let at = follower(&mut cluster);
     let nobody = cluster.anonymous();

@@ -172,7 +172,7 @@ fn an_agent_survives_a_crash_at_every_step_and_a_torn_tail() {
 }
 
 #[test]
-fn a_full_disk_changes_nothing_and_the_next_start_goes_on() {
+fn a_full_disk_changes_nothing_and_the_next_start_continues() {
     let old = Old::empty();
     let disk = match SmallDisk::mount(&old.path("disk"), 96) {
         Ok(disk) => disk,

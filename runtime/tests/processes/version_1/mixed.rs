@@ -32,7 +32,7 @@ fn both_sides_learn_of_the_other_version() {
     (0..3).for_each(|_| call(&old.addresses[2], MASTER_1));
     until_logged(
         &third,
-        "refused master 1 at 127.0.0.1: it runs the release 1cf39c78",
+        "refused master 1 at 127.0.0.1: it runs a release before 0.2.0",
     );
     let greeting = until("a hello of version 1 arrives", || {
         let (stream, _) = first.accept().ok()?;
@@ -53,7 +53,7 @@ fn empty_masters_begin_no_cluster_once_an_old_agent_has_called() {
     call(&old.addresses[0], AGENT);
     until_logged(&first, "refused an agent");
     let others = [2, 3].map(|id| old.master(id));
-    until_logged(&first, "no new cluster is begun");
+    until_logged(&first, "not creating a new cluster");
     // The others get as far as they can without the first.
     others
         .iter()

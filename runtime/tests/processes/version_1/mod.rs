@@ -326,7 +326,7 @@ fn an_agent_keeps_its_id_volume_and_updates_and_reports_the_end_of_its_tasks() {
     assert_eq!(small.wait(), 1);
     assert!(
         small.log_text().contains("disk:1024"),
-        "the former flag is named"
+        "the error shows the previous flag"
     );
     assert_eq!(old_tasks(&old), 2 * containers.len());
 
@@ -344,7 +344,7 @@ fn an_agent_keeps_its_id_volume_and_updates_and_reports_the_end_of_its_tasks() {
         let log = agent.log_text();
         assert!(
             log.lines()
-                .any(|line| line.contains("1cf39c78 started") && line.contains(task))
+                .any(|line| line.contains("before 0.2.0 started") && line.contains(task))
         );
     }
     assert_eq!(old_tasks(&old), 0);

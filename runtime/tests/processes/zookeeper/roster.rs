@@ -90,7 +90,8 @@ fn the_cluster_survives_the_loss_of_a_disk_and_of_zookeeper() {
     start(&mut cluster, members[0], url, 1);
     assert_eq!(agreed(&cluster, &members), id);
 
-    // The roster outlives all masters. If all lose their disks, the same three begin anew.
+    // The roster outlives all masters. If all lose their disks, the same three create a new
+    // cluster.
     members.iter().for_each(|index| wipe(&mut cluster, *index));
     (0..6).for_each(|index| start(&mut cluster, index, url, 2));
     for spare in &spares {

@@ -10,7 +10,7 @@ import time
 
 from pymesos import MesosSchedulerDriver, Scheduler
 
-PATIENCE_S = 120
+TIMEOUT_S = 120
 
 
 class Tasks(Scheduler):
@@ -59,7 +59,7 @@ class Tasks(Scheduler):
 
 
 def wait(what, condition):
-    end = time.time() + PATIENCE_S
+    end = time.time() + TIMEOUT_S
     while not condition():
         if time.time() > end:
             sys.exit("waited in vain: " + what)

@@ -19,20 +19,20 @@ impl Cluster {
     ///
     /// # Errors
     /// When there is none in time.
-    pub async fn wait_for_leader(&self, patience: Duration) -> Result<(usize, Instant), String> {
-        self.wait_for_leader_but(&[], patience).await
+    pub async fn wait_for_leader(&self, timeout: Duration) -> Result<(usize, Instant), String> {
+        self.wait_for_leader_but(&[], timeout).await
     }
 
-    /// Waits until each master and agent answers. One whose certificate has expired during a fault
+    /// Waits until every master and agent responds. A node whose certificate expired during a fault
     /// must renew it first.
     ///
     /// # Errors
-    /// When one does not answer in time.
-    pub async fn wait_for_answers(&self, patience: Duration) -> Result<(), String> {
+    /// When a node does not respond in time.
+    pub async fn wait_for_answers(&self, timeout: Duration) -> Result<(), String> {
         let start = Instant::now();
         for node in 0..self.agents().end {
             while self.ask(node, "/version").await.is_none() {
-                if start.elapsed() > patience {
+                if start.elapsed() > timeout {
                     return Err(format!("{} does not answer", self.name(node)));
                 }
                 tokio::time::sleep(LOOK_PAUSE).await;
@@ -49,15 +49,15 @@ impl Cluster {
     pub async fn wait_for_leader_but(
         &self,
         without: &[usize],
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<(usize, Instant), String> {
         let start = Instant::now();
         loop {
             if let Some(index) = self.leader_but(without).await {
                 return Ok((index, Instant::now()));
             }
-            if start.elapsed() > patience {
-                return Err(format!("no master leads after {} s", patience.as_secs()));
+            if start.elapsed() > timeout {
+                return Err(format!("no master leads after {} s", timeout.as_secs()));
             }
             tokio::time::sleep(LOOK_PAUSE).await;
         }
@@ -70,7 +70,7 @@ impl Cluster {
     pub async fn wait_for_agents(
         &self,
         leader: usize,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Instant, String> {
         let start = Instant::now();
         loop {
@@ -78,7 +78,7 @@ impl Cluster {
             if metrics["master/slaves_active"] == self.plan.agents as f64 {
                 return Ok(Instant::now());
             }
-            if start.elapsed() > patience {
+            if start.elapsed() > timeout {
                 let there = &metrics["master/slaves_active"];
                 let all = self.plan.agents;
                 let name = self.name(leader);
@@ -94,15 +94,15 @@ impl Cluster {
     ///
     /// # Errors
     /// When they are not registered in time.
-    pub async fn wait_for_all_agents(&self, patience: Duration) -> Result<(), String> {
+    pub async fn wait_for_all_agents(&self, timeout: Duration) -> Result<(), String> {
         let start = Instant::now();
         loop {
-            let (leader, _) = self.wait_for_leader(patience).await?;
+            let (leader, _) = self.wait_for_leader(timeout).await?;
             // Ask again after this time, because another master may become the leader in the
             // meantime.
             let moment = Duration::from_secs(1);
             match self.wait_for_agents(leader, moment).await {
-                Err(why) if start.elapsed() > patience => return Err(why),
+                Err(why) if start.elapsed() > timeout => return Err(why),
                 Err(_) => {}
                 Ok(_) => return Ok(()),
             }
@@ -113,10 +113,11 @@ impl Cluster {
     ///
     /// # Errors
     /// When this takes too long.
-    pub async fn wait_for_replicas(&self, patience: Duration) -> Result<(), String> {
+    pub async fn wait_for_replicas(&self, timeout: Duration) -> Result<(), String> {
         let start = Instant::now();
         loop {
-            // All are asked at once: a handshake can take longer than the time between two writes.
+            // Query all masters concurrently: a handshake can take longer than the time between two
+            // writes.
             let ask = |address: String| {
                 let client = self.client.clone();
                 tokio::spawn(async move { client.get(&address, "/metrics/snapshot").await })
@@ -134,7 +135,7 @@ impl Cluster {
             if level {
                 return Ok(());
             }
-            if start.elapsed() > patience {
+            if start.elapsed() > timeout {
                 return Err(format!("replicas differ: {applied:?}"));
             }
             tokio::time::sleep(LOOK_PAUSE).await;

@@ -1,4 +1,4 @@
-//! Carries out the orders for hosts and masters.
+//! Executes the simulated operator's actions on hosts and masters.
 
 use super::Soak;
 use std::fmt::Write;
@@ -46,7 +46,8 @@ impl Soak {
         true
     }
 
-    /// An agent cannot be reactivated before its drain has ended. One that stays away is given up.
+    /// An agent cannot be reactivated before its drain has finished. Gives up on an agent that
+    /// stays disconnected.
     fn reactivate(&self, agent_id: &str) {
         let end = Instant::now() + Duration::from_secs(10);
         while !self.command(&["reactivate", agent_id]) && Instant::now() < end {
@@ -153,7 +154,7 @@ impl Soak {
             fs::rename(&directory, &disk).unwrap();
             fs::create_dir(&directory).unwrap();
         } else if is_mounted && self.unmounted.remove(&host) {
-            // Volumes that were made meanwhile are moved onto the disk, as the guide advises.
+            // Volumes that were created meanwhile are moved onto the disk, as the guide advises.
             let [from, to] = [&directory, &disk].map(|root| root.join("roles/services"));
             fs::create_dir_all(&to).unwrap();
             for entry in fs::read_dir(from).into_iter().flatten().flatten() {

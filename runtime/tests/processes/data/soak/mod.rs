@@ -19,7 +19,7 @@ use tepui_sim_schedulers::operator::model::{
 /// The hosts 1 to 3 receive the orders for hosts. Host 0 has the master, and an agent too.
 const AGENTS: usize = 3;
 
-/// How long the apps may take to serve at the end. The search after a rescue takes a minute.
+/// How long the apps may take to become ready at the end. The search after a rescue takes a minute.
 const REPAIR_TAKES: Duration = Duration::from_secs(240);
 
 struct Soak {
@@ -51,7 +51,8 @@ impl Soak {
         let rng = Rng::from_seed(seed, "soak");
         let settings = [
             &format!("--set=service.keep_volumes={keep}secs"),
-            // An upgrade on every agent waits this long for an agent that has left without a task.
+            // A rolling update on every agent waits this long for an agent that has left without a
+            // task.
             "--set=service.task_launch_timeout=60000",
         ];
         Soak {
@@ -96,7 +97,7 @@ impl Soak {
         }
     }
 
-    /// Brings all hosts back, and follows the warnings until all apps serve.
+    /// Brings all hosts back, and follows the warnings until all apps are ready.
     fn repair(&mut self) {
         let mut undeployed = Workload::ALL.to_vec();
         let end = Instant::now() + REPAIR_TAKES;

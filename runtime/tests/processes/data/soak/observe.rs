@@ -236,7 +236,7 @@ impl Soak {
         hosts.position(|one| one.ip == host).unwrap()
     }
 
-    /// Checks that `tepui check` does not say that all is well while the operator knows better.
+    /// Checks that `tepui check` does not pass while there is a known problem.
     pub(super) fn check_status(&self) -> Verdict {
         let Some(known) = self.known_fault() else {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Carries orders out with the commands that an operator would use.
+//! Executes the simulated operator's actions with real commands.
 
 use super::super::{RECORD_START, volume};
 use super::Soak;
@@ -109,7 +109,7 @@ impl Soak {
             _ => (self.change_apps(order)).unwrap_or_else(|| self.change_cluster(order)),
         };
         let after = self.read_overview();
-        // A volume that was made since the last reading is affected too.
+        // A volume that was created since the last reading is affected too.
         let mut before = self.overview.clone();
         let listed = after.volumes.iter().map(|one| one.id.clone());
         for id in listed.chain(self.read_disks().into_iter().map(|(_, id, _)| id)) {
@@ -191,7 +191,8 @@ impl Soak {
                 let path = format!("/v2/queue{}/delay", workload.id());
                 self.call("DELETE", &path, &json!({}))
             }
-            // The command would wait until the app serves, which a broken build never does.
+            // The command would wait until the app is ready, which never happens with a broken
+            // build.
             Order::TakeBack { volume, replace } => {
                 let change = json!({ "volumes": [volume], "replace": Vec::from_iter(replace) });
                 self.call("POST", "/v2/volumes/attach?force=true", &change)

@@ -1,4 +1,4 @@
-//! Lost leaders, secure clusters, and what a user gets wrong.
+//! Leader failures, secure clusters, and user errors.
 
 use super::puppet::{Java, Puppet};
 use super::{addresses, cluster, count, until_framework};
@@ -9,11 +9,11 @@ use nix::sys::signal::Signal;
 use serde_json::json;
 use tepui_security::api;
 
-/// Waits until the scheduler has left the former leader for the present one.
-fn follows(puppet: &mut Puppet, former: &str) {
-    puppet.hears("disconnected");
-    let port = puppet.hears("reregistered ");
-    assert!(!former.ends_with(&format!(":{port}")));
+/// Waits until the scheduler has switched from the previous leader to the current one.
+fn follows(puppet: &mut Puppet, previous: &str) {
+    puppet.expect_callback("disconnected");
+    let port = puppet.expect_callback("reregistered ");
+    assert!(!previous.ends_with(&format!(":{port}")));
 }
 
 #[test]
@@ -22,7 +22,7 @@ fn a_driver_follows_a_leader_that_is_killed_or_frozen() {
     let mut cluster = cluster(3, &[]);
     let (mut puppet, id) = java.registered(cluster.directory(), &addresses(&cluster), &[]);
     puppet.does("launch t sleep 600");
-    puppet.hears("update t TASK_RUNNING");
+    puppet.expect_callback("update t TASK_RUNNING");
     puppet.does("suppress");
     let first = cluster.leader();
     cluster.masters[first].kill();
@@ -35,7 +35,7 @@ fn a_driver_follows_a_leader_that_is_killed_or_frozen() {
     );
     puppet.does("revive");
     puppet.does("launch u true");
-    puppet.hears("update u TASK_FINISHED");
+    puppet.expect_callback("update u TASK_FINISHED");
 
     cluster.masters[first].start();
     cluster.until_replicated();
@@ -44,10 +44,10 @@ fn a_driver_follows_a_leader_that_is_killed_or_frozen() {
     cluster.masters[second].signal(Signal::SIGSTOP);
     puppet.does(&format!("blind swallowed {agent}"));
     follows(&mut puppet, cluster.address(second));
-    puppet.hears("update swallowed TASK_LOST REASON_RECONCILIATION");
+    puppet.expect_callback("update swallowed TASK_LOST REASON_RECONCILIATION");
     cluster.masters[second].signal(Signal::SIGCONT);
     puppet.does("kill t");
-    puppet.hears("update t TASK_KILLED");
+    puppet.expect_callback("update t TASK_KILLED");
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn launches_that_cannot_start_end_with_their_reason() {
     let mut cluster = cluster(1, &[]);
     let (mut puppet, _) = java.registered(cluster.directory(), cluster.master(), &[]);
     puppet.does("as stranger no-such-user");
-    puppet.hears("update stranger TASK_");
+    puppet.expect_callback("update stranger TASK_");
     until("the library says why", || {
         let logged = puppet.logged();
         let line = logged
@@ -86,25 +86,25 @@ fn launches_that_cannot_start_end_with_their_reason() {
         line.map(|line| assert!(line.contains("no-such-user"), "{line}"))
     });
     puppet.does("launch a/b true");
-    puppet.hears("update a/b TASK_ERROR");
+    puppet.expect_callback("update a/b TASK_ERROR");
     // The offer of the refused launch comes back.
     puppet.does("launch t true");
-    puppet.hears("update t TASK_FINISHED");
+    puppet.expect_callback("update t TASK_FINISHED");
     assert!(puppet.logged().contains("a/b"));
 
     cluster.masters[0].kill();
-    puppet.hears("disconnected");
+    puppet.expect_callback("disconnected");
     puppet.does("blind alone some-agent");
-    puppet.hears("update alone TASK_LOST REASON_MASTER_DISCONNECTED");
+    puppet.expect_callback("update alone TASK_LOST REASON_MASTER_DISCONNECTED");
     cluster.masters[0].start();
-    puppet.hears("reregistered");
+    puppet.expect_callback("reregistered");
     assert_eq!(count(&cluster, "master/frameworks_connected"), 1.0);
 }
 
 /// The one line that a scheduler gets, both as an error and in its log.
 fn error_of(mut puppet: Puppet) -> String {
     puppet.asks("start");
-    let error = puppet.hears("error DRIVER_ABORTED ");
+    let error = puppet.expect_callback("error DRIVER_ABORTED ");
     assert_eq!(puppet.asks("join"), "DRIVER_ABORTED");
     assert!(
         puppet
@@ -122,7 +122,7 @@ fn a_wrong_address_is_one_line() {
     for (address, why) in [
         ("localhost", "must be HOST:PORT"),
         (&nobody, "Connection refused"),
-        (cluster.agent(), "it is no master"),
+        (cluster.agent(), "it is not a master"),
     ] {
         let hasty = [("TEPUI_LIBMESOS_PATIENCE", "0secs")];
         let error = error_of(java.puppet(cluster.directory(), address, &hasty));
@@ -141,9 +141,9 @@ fn a_wrong_address_is_one_line() {
 fn a_secure_cluster_takes_a_token_or_a_password() {
     let Some(java) = Java::get() else { return };
     let cluster = SecureCluster::start(&[]);
-    let rights = json!({ "may": ["run"], "roles": ["*"], "users": ["%"] });
-    let token = cluster.principal("ana", &rights);
-    let ana = json!([{ "name": "ana", "rights": rights, "password": "right" }]);
+    let permissions = json!({ "may": ["run"], "roles": ["*"], "users": ["%"] });
+    let token = cluster.principal("ana", &permissions);
+    let ana = json!([{ "name": "ana", "rights": permissions, "password": "right" }]);
     cluster.post(api::PRINCIPALS, &ana);
     let directory = cluster.directory();
     let master = cluster.master();
@@ -155,7 +155,7 @@ fn a_secure_cluster_takes_a_token_or_a_password() {
         &[("secret", "right"), authority],
     ] {
         let (mut puppet, _) = java.registered(directory, master, login);
-        puppet.hears("offers");
+        puppet.expect_callback("offers");
         assert_eq!(puppet.asks("stop"), "DRIVER_STOPPED");
         assert_eq!(puppet.logged(), "");
     }
@@ -164,7 +164,7 @@ fn a_secure_cluster_takes_a_token_or_a_password() {
         (&[("secret", "right")][..], "A password is only sent if"),
         (&[("secret", "wrong"), authority], "password"),
         (&[("secret", &forged)], "token"),
-        (&[("secret", &token[..30])], "only a part"),
+        (&[("secret", &token[..30])], "invalid or incomplete"),
     ] {
         let error = error_of(java.puppet(directory, master, login));
         assert!(
@@ -187,7 +187,7 @@ fn misuse_and_missing_classes_throw() {
         ("null", "NullPointerException: the TaskId is null"),
         (
             "acknowledge",
-            "IllegalStateException: this driver acknowledges by itself",
+            "IllegalStateException: this driver acknowledges updates automatically",
         ),
         (
             "state",

@@ -48,7 +48,7 @@ fn sandbox(cluster: &Cluster, id: &str) -> PathBuf {
 
 fn start_worker(java: &Java, puppet: &mut Puppet, task: &str) {
     puppet.does(&format!("custom {task} {}", java.worker()));
-    puppet.hears(&format!("update {task} TASK_RUNNING"));
+    puppet.expect_callback(&format!("update {task} TASK_RUNNING"));
 }
 
 #[test]
@@ -70,24 +70,24 @@ fn a_scheduler_runs_tasks_and_its_own_executor() {
     for order in ["request", "decline", "nothing", "launch short true"] {
         puppet.does(order);
     }
-    puppet.hears("update short TASK_FINISHED");
+    puppet.expect_callback("update short TASK_FINISHED");
     puppet.does("accept long sleep 600");
-    puppet.hears("update long TASK_RUNNING");
+    puppet.expect_callback("update long TASK_RUNNING");
     puppet.does("reconcile");
-    puppet.hears("update long TASK_RUNNING REASON_RECONCILIATION");
+    puppet.expect_callback("update long TASK_RUNNING REASON_RECONCILIATION");
     puppet.does("kill long");
-    puppet.hears("update long TASK_KILLED");
+    puppet.expect_callback("update long TASK_KILLED");
 
     start_worker(java, &mut puppet, "first");
     puppet.does("tell hello");
-    puppet.hears("message e echo hello");
+    puppet.expect_callback("message e echo hello");
     assert!(puppet.printed().contains("message e registered for puppet"));
     puppet.does("kill first");
-    puppet.hears("update first TASK_KILLED");
+    puppet.expect_callback("update first TASK_KILLED");
     start_worker(java, &mut puppet, "second");
     let sandbox = sandbox(&cluster, &id);
     puppet.does("tell end");
-    puppet.hears("update second TASK_FINISHED");
+    puppet.expect_callback("update second TASK_FINISHED");
     until("the executor exits with 0", || {
         puppet.printed().find("executor lost e 0\n")
     });
@@ -116,22 +116,22 @@ fn an_update_that_is_not_acknowledged_goes_to_the_next_scheduler() {
     let settings = [("explicit", ""), ("failover", "600")];
     let (mut first, id) = java.registered(directory, master, &settings);
     first.does("launch t sleep 600");
-    let state = first.hears("update t ");
+    let state = first.expect_callback("update t ");
     let settings = [settings[0], settings[1], ("id", &id)];
     let (mut second, same) = java.registered(directory, master, &settings);
     assert_eq!(same, id);
     assert_eq!(
-        first.hears("error "),
+        first.expect_callback("error "),
         "DRIVER_ABORTED Framework failed over"
     );
     assert_eq!(first.asks("join"), "DRIVER_ABORTED");
-    // This must not remove the framework of the other.
+    // Stopping the first scheduler must not remove the second one's framework.
     assert_eq!(first.asks("stop"), "DRIVER_ABORTED");
     assert_eq!(
         count(&cluster, "master/messages_status_update_acknowledgement"),
         0.0
     );
-    assert_eq!(second.hears("update t "), state);
+    assert_eq!(second.expect_callback("update t "), state);
     second.does("acknowledge");
     assert_eq!(second.asks("stop failover"), "DRIVER_STOPPED");
     until("the master has the acknowledgement", || {
@@ -174,7 +174,7 @@ fn an_executor_outlives_its_agent_only_for_the_recovery_timeout() {
     start_worker(java, &mut puppet, "t");
     cluster.agents[0].kill();
     cluster.agents[0].start();
-    puppet.hears("update t TASK_FINISHED");
+    puppet.expect_callback("update t TASK_FINISHED");
 
     let flags = [
         "--recovery_timeout=1secs",
@@ -202,13 +202,13 @@ fn a_hundred_thousand_updates_leave_no_reference_and_no_memory() {
             .map(|number| number.parse().unwrap())
             .collect()
     };
-    // The first ones load classes and compile methods.
+    // The first round warms up the JVM: it loads classes and compiles methods.
     let [_, before, after] = [1_000, 30_000, 100_000].map(&mut flood);
     println!("references and kilobytes: {before:?}, then {after:?}");
     assert_eq!(after[0], before[0]);
     // The smallest allocation of each update would add 3,125 KB.
     assert!(after[1] - before[1] < 3_000, "{before:?}, then {after:?}");
-    // A driver that runs does not keep the JVM.
+    // A running driver does not prevent the JVM from exiting.
     puppet.exits();
 }
 

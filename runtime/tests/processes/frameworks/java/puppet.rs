@@ -74,7 +74,7 @@ impl Java {
             child,
             out,
             log,
-            heard: 0,
+            callback_lines: 0,
             answered: 0,
         }
     }
@@ -89,7 +89,7 @@ impl Java {
         let mut puppet = self.puppet(directory, master, with);
         puppet.does("start");
         let id = puppet
-            .hears("registered ")
+            .expect_callback("registered ")
             .split(' ')
             .next()
             .unwrap()
@@ -102,13 +102,13 @@ pub struct Puppet {
     child: Child,
     out: PathBuf,
     log: PathBuf,
-    /// How many lines lie before the next callback, and before the next answer.
-    heard: usize,
+    /// The number of lines before the next callback, and before the next reply.
+    callback_lines: usize,
     answered: usize,
 }
 
 impl Puppet {
-    /// Gives an order, and returns its result.
+    /// Sends a command, and returns its result.
     pub fn asks(&mut self, order: &str) -> String {
         writeln!(self.child.stdin.as_ref().unwrap(), "{order}").unwrap();
         let verb = order.split(' ').next().unwrap();
@@ -122,10 +122,10 @@ impl Puppet {
         assert_eq!(self.asks(order), "DRIVER_RUNNING", "{order}");
     }
 
-    /// Waits for a later callback than the last one that was waited for, and returns its rest.
-    pub fn hears(&mut self, start: &str) -> String {
+    /// Waits for the next callback that begins with `start`, and returns the rest of its line.
+    pub fn expect_callback(&mut self, start: &str) -> String {
         let rest;
-        (self.heard, rest) = self.line(self.heard, start);
+        (self.callback_lines, rest) = self.line(self.callback_lines, start);
         rest
     }
 
@@ -160,7 +160,7 @@ impl Puppet {
         fs::read_to_string(&self.log).unwrap()
     }
 
-    /// Lets `main` return. The JVM must end, whatever the driver does.
+    /// Lets `main` return. The JVM must exit, whatever the driver does.
     pub fn exits(&mut self) {
         self.child.stdin = None;
         assert!(until("the JVM ends", || self.child.try_wait().unwrap()).success());

@@ -32,13 +32,14 @@ fn serve_agent(name: &str) -> String {
     uri
 }
 
-/// Starts a secure cluster, and returns it with the token of a principal that is no administrator.
+/// Starts a secure cluster, and returns it with the token of a principal that is not an
+/// administrator.
 fn secure_cluster() -> (SecureCluster, String) {
     let cluster = SecureCluster::start(&["--set=agent.task_users=root"]);
     let user = nix::unistd::User::from_uid(nix::unistd::getuid());
     let users = [user.unwrap().unwrap().name];
-    let rights = json!({ "may": ["run"], "roles": ["*"], "users": users });
-    let token = cluster.principal("jenkins", &rights);
+    let permissions = json!({ "may": ["run"], "roles": ["*"], "users": users });
+    let token = cluster.principal("jenkins", &permissions);
     (cluster, token)
 }
 

@@ -1,7 +1,7 @@
 //! The plugin 2.0: protobuf over HTTP, with a framework id that it chooses.
 
 use super::{secure_cluster, serve_agent};
-use crate::support::PATIENCE;
+use crate::support::WAIT_TIMEOUT;
 use crate::support::client::Exchange;
 use crate::support::cluster::Cluster;
 use crate::support::framework::{Framework, little};
@@ -56,7 +56,7 @@ impl<'a> Session<'a> {
         let stream = exchange.header("mesos-stream-id").unwrap().to_owned();
         let events = exchange.events(|stream| record::<Event>(stream, Protobuf));
         // The plugin requires this event first, and Mesos 1.9 or later.
-        let first = &events.recv_timeout(PATIENCE).unwrap()["subscribed"];
+        let first = &events.recv_timeout(WAIT_TIMEOUT).unwrap()["subscribed"];
         assert_eq!(first["framework_id"]["value"], id, "{first}");
         let version = first["master_info"]["version"].as_str().unwrap().split('.');
         let version: Vec<u32> = version.take(2).map(|part| part.parse().unwrap()).collect();
@@ -86,7 +86,7 @@ impl<'a> Session<'a> {
     /// Declines offers and acknowledges updates, until the task is in `state`.
     fn until(&self, state: &str) -> Value {
         loop {
-            let event = self.events.recv_timeout(PATIENCE).unwrap();
+            let event = self.events.recv_timeout(WAIT_TIMEOUT).unwrap();
             for offer in event["offers"]["offers"].as_array().into_iter().flatten() {
                 self.call("DECLINE", &json!({ "offer_ids": [offer["id"]] }));
             }
@@ -109,7 +109,7 @@ impl<'a> Session<'a> {
         self.suppress(&[]);
         self.call("REVIVE", &json!({ "roles": ["*"] }));
         let offer = loop {
-            let mut event = self.events.recv_timeout(PATIENCE).unwrap();
+            let mut event = self.events.recv_timeout(WAIT_TIMEOUT).unwrap();
             if event["type"] == "OFFERS" {
                 break event["offers"]["offers"][0].take();
             }

@@ -1,6 +1,6 @@
 //! A driver that sends what a test tells it to, framed as libmesos does.
 
-use crate::support::PATIENCE;
+use crate::support::WAIT_TIMEOUT;
 use hmac::{Hmac, KeyInit, Mac};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -109,7 +109,7 @@ impl Driver {
     /// Returns the status of the answer.
     pub fn send(&mut self, name: &str, body: &[u8]) -> u16 {
         let mut stream = TcpStream::connect(&self.master).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
         stream.write_all(&self.request(name, body)).unwrap();
         Response::read(&mut BufReader::new(stream)).unwrap().status
     }
@@ -131,7 +131,7 @@ impl Driver {
 
     /// The name and the body of the next message.
     fn receive(&self) -> (String, Vec<u8>) {
-        let (path, from, body) = self.received.recv_timeout(PATIENCE).expect("a message");
+        let (path, from, body) = self.received.recv_timeout(WAIT_TIMEOUT).expect("a message");
         assert_eq!(from, format!("master@{}", self.answered_by));
         let start = format!("/{}/mesos.internal.", self.pid.split('@').next().unwrap());
         let name = path.strip_prefix(&start).expect(&path);

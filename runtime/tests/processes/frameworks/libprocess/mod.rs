@@ -7,7 +7,7 @@ mod secure;
 
 use crate::support::cluster::Cluster;
 use crate::support::framework::{little, task};
-use crate::support::{PATIENCE, free_ports, until};
+use crate::support::{WAIT_TIMEOUT, free_ports, until};
 use driver::{Driver, call, subscription};
 use serde_json::{Value, json};
 use std::io::{BufReader, Read, Write};
@@ -54,7 +54,7 @@ fn until_status(cluster: &Cluster, text: &str) {
 #[test]
 fn while_it_is_off_the_status_and_the_timeline_name_the_flag_once() {
     let cluster = Cluster::with_masters(1, &[]);
-    // The second look at the status finds the leader's copy filled already.
+    // The second call of `status` reads the leader's cached copy.
     assert!(!cluster.says(0, &["status"]).contains(ON));
     let mut driver = Driver::new(cluster.master());
     for _ in 0..5 {
@@ -74,7 +74,7 @@ fn a_refused_message_ends_its_connection_so_that_no_proxy_uses_it_again() {
     for (flags, from) in [(&[][..], "Libprocess-From: a@b:1\r\n"), (&[ON], "")] {
         let cluster = Cluster::with_masters(1, flags);
         let mut stream = TcpStream::connect(cluster.master()).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
         let request = format!("POST /master/mesos.scheduler.Call HTTP/1.1\r\n{from}\r\n");
         stream.write_all(request.as_bytes()).unwrap();
         let mut reader = BufReader::new(stream);
@@ -244,7 +244,7 @@ fn a_master_answers_from_its_advertised_address_and_passes_updates_on() {
 }
 
 #[test]
-fn named_networks_also_limit_an_open_cluster() {
+fn named_networks_also_limit_an_insecure_cluster() {
     let cluster = Cluster::with_masters(1, &[ON, "--libprocess_networks=127.0.1.0/24,127.0.0.2"]);
     assert_eq!(Driver::new(cluster.master()).try_subscribe(&info()), 400);
     until_status(&cluster, "is not in the masters' --libprocess_networks");

@@ -3,7 +3,7 @@
 use super::super::{fixture, tool};
 use super::{ON, until_framework, until_no_framework};
 use crate::support::cluster::Cluster;
-use crate::support::{PATIENCE, Running};
+use crate::support::{Running, WAIT_TIMEOUT};
 use serde_json::json;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
@@ -42,7 +42,7 @@ impl Scheduler {
     /// The rest of the next line with this beginning.
     fn until(&self, start: &str) -> String {
         loop {
-            let line = self.lines.recv_timeout(PATIENCE).expect(start);
+            let line = self.lines.recv_timeout(WAIT_TIMEOUT).expect(start);
             if let Some(rest) = line.strip_prefix(start) {
                 return rest.trim().to_owned();
             }
@@ -80,7 +80,7 @@ fn it_acknowledges_implicitly_and_explicitly_and_fails_over() {
     assert_eq!(second.until("registered"), id);
     assert_eq!(first.until("error"), "Framework failed over");
     second.tell("run next true");
-    // Each status comes only after the former one was acknowledged.
+    // Each status arrives only after the previous one was acknowledged.
     for state in ["STARTING", "RUNNING", "FINISHED"] {
         second.until(&format!("next TASK_{state}"));
         second.tell("acknowledge");

@@ -19,8 +19,8 @@ pub fn cluster() -> (SecureCluster, String) {
         &format!("--set=master.credentials={file}"),
         "--set=agent.task_users=root",
     ]);
-    let rights = json!({ "may": ["run"], "roles": ["spark"], "users": ["root"] });
-    let token = cluster.principal("spark", &rights);
+    let permissions = json!({ "may": ["run"], "roles": ["spark"], "users": ["root"] });
+    let token = cluster.principal("spark", &permissions);
     store(&cluster, "spark", &format!("{token}\n"));
     until("the credentials are stored", || {
         let shown = cluster.run(&["principal", "show", "ana"]);
@@ -58,7 +58,7 @@ fn a_large_message_needs_a_login() {
     let mut large = info();
     large["labels"] = json!({ "labels": [{ "key": "k", "value": "v".repeat(5_000) }] });
     assert_eq!(driver.try_subscribe(&large), 413);
-    // A message without a login also makes an inbox.
+    // A message without a login also creates an inbox.
     driver.call("any", "REVIVE", &json!({}));
     assert_eq!(driver.try_subscribe(&large), 413);
     assert!(driver.log_in("ana", "hush"));
@@ -66,14 +66,14 @@ fn a_large_message_needs_a_login() {
 }
 
 #[test]
-fn a_scheduler_has_the_rights_of_the_principal_whose_secret_it_proves() {
+fn a_scheduler_has_the_permissions_of_the_principal_whose_secret_it_proves() {
     let (cluster, token) = cluster();
     let driver = || Driver::new(cluster.master());
     let mut nameless = driver();
     nameless.try_subscribe(&info());
     assert!(nameless.error().contains("a principal and its secret"));
 
-    // The right to set secrets gives no other name.
+    // The permission to set secrets does not let a principal authenticate as another one.
     store(&cluster, "operator", "invented");
     store(&cluster, "ana", &token);
     for (principal, secret) in [

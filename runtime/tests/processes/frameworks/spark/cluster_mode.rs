@@ -130,11 +130,15 @@ fn a_principal_of_a_secure_cluster_uses_both_modes_with_its_token() {
     let Some(spark) = Spark::find(cluster.directory()) else {
         return;
     };
-    let rights = json!({
+    let permissions = json!({
         "may": ["run"], "roles": ["etl"], "users": ["root"], "secrets": ["etl/%"],
         "host_paths": [cluster.path("shuffle.jar")],
     });
-    fs::write(cluster.path("token"), cluster.principal("etl", &rights)).unwrap();
+    fs::write(
+        cluster.path("token"),
+        cluster.principal("etl", &permissions),
+    )
+    .unwrap();
     let file = cluster.path("token").display().to_string();
     let secret = format!("mesos.secret.file={file}");
     let login = ["mesos.role=etl", "mesos.principal=etl", &secret];

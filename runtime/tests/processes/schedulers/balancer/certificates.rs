@@ -116,7 +116,7 @@ fn certificates_are_renewed_and_a_bad_one_spoils_nothing() {
 
     // This app sorts first, and its certificate has the name.
     put("a-thief", labels("localhost", "blog/tls"));
-    proxy.until_logged("another application has that host name with another secret");
+    proxy.until_logged("another app has that host name with another secret");
     set_bad_values(&cluster, &proxy, &second, &first_key);
     proxy.running.kill();
     proxy.running = Running::start(&mut proxy.command, &cluster.path("again.log"));
@@ -130,7 +130,7 @@ fn certificates_are_renewed_and_a_bad_one_spoils_nothing() {
     until("it is renewed", || fetch(&proxy, "localhost", &second));
     load.until_served_by("shop");
     load.finish();
-    until("the former key is removed", || {
+    until("the previous key is removed", || {
         (keys(&proxy) == 2).then_some(())
     });
     cluster.says(&["destroy", "/blog", "--yes"]);
@@ -168,7 +168,7 @@ fn a_new_balancer_gives_no_app_the_https_of_another() {
     let port = json!({ "labels": { "HAPROXY_0_PORT": proxy.https.to_string() } });
     let changed = service.api.put("/v2/apps/a-shop?force=true", &port);
     changed.expect(200);
-    proxy.until_logged("is not served: it is used for --https_port");
+    proxy.until_logged("is left out: it is used for --https_port");
     let answer = until("the bank is served", || {
         fetch(&proxy, "localhost", &certificates[1])
     });

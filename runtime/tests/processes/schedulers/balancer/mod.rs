@@ -4,7 +4,7 @@ mod certificates;
 mod scaling;
 
 use crate::support::needs::available;
-use crate::support::{PATIENCE, Running, free_ports, until};
+use crate::support::{Running, WAIT_TIMEOUT, free_ports, until};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
@@ -16,8 +16,8 @@ use std::time::Duration;
 use tepui_testkit::http::{Connection, Response};
 use tepui_testkit::identity::Identity;
 
-/// Answers with its version, its port and the request. SIGTERM ends it at once. The version
-/// `broken` answers 500, and `/burn` makes it use a CPU until `/rest`.
+/// Responds with its version, its port and the request. SIGTERM stops it immediately. The version
+/// `broken` returns 500, and `/burn` makes it use a CPU until `/rest`.
 const SERVER: &str = r#"
 import _socket, _thread, os, sys, time
 def serve(client):
@@ -63,7 +63,7 @@ fn app(version: &str, more: Value) -> Value {
     app
 }
 
-/// A certificate that has signed itself, and its key.
+/// A self-signed certificate, and its key.
 fn certificate(subject: &str, hosts: &[&str]) -> (String, String) {
     let mut openssl = Command::new("openssl");
     openssl.args("req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes".split(' '));
@@ -107,7 +107,7 @@ impl Proxy {
     }
 }
 
-/// After SIGKILL, HAProxy would go on.
+/// HAProxy would keep running after a SIGKILL of `tepui haproxy`.
 impl Drop for Proxy {
     fn drop(&mut self) {
         if let Ok(None) = self.running.child.try_wait() {
@@ -142,7 +142,7 @@ impl Load {
             std::thread::spawn(move || {
                 let mut kept = None;
                 while !is_over.load(Ordering::Relaxed) {
-                    let open = || Connection::open_as(&identity, &address, PATIENCE).unwrap();
+                    let open = || Connection::open_as(&identity, &address, WAIT_TIMEOUT).unwrap();
                     let mut connection = kept.take().unwrap_or_else(open);
                     let answer = connection.ask("POST", "/", &[], b"").unwrap();
                     kept = Some(connection)

@@ -82,7 +82,7 @@ fn an_app_grows_with_its_requests_sleeps_and_is_woken() {
     until_asleep("pod");
     let answer = Api(format!("127.0.0.1:{}", proxy.http)).get("/pod");
     assert!(answer.expect(200).text().starts_with("pod "));
-    // These requests meet the last instance before, while and after HAProxy drops it.
+    // These requests reach the last instance before, while and after HAProxy drops it.
     api.until("/v2/apps/web", "it falls asleep", |one| {
         one["app"]["instances"] == 0
     });

@@ -27,7 +27,7 @@ pub struct Run {
 }
 
 impl Job {
-    /// Posts the job to one instance after the other, until one acknowledges it.
+    /// Posts the job to each instance in turn, until one acknowledges it.
     pub fn post(&self, hosts: &Hosts) {
         let file = hosts.path().join(&self.name);
         let note =
@@ -86,7 +86,7 @@ impl Job {
     pub fn check(&self, due: i64, runs: &[Run], status: &Value) -> bool {
         let own: Vec<&Run> = runs.iter().filter(|run| run.due == due).collect();
         let outcomes: Vec<_> = results(status, due).map(|one| &one["outcome"]).collect();
-        let is_right = match (&own[..], &outcomes[..]) {
+        let is_correct = match (&own[..], &outcomes[..]) {
             ([], [outcome]) => *outcome == "missed" || *outcome == "skipped",
             ([run], [outcome]) => {
                 let is_in_window = self.window(due).contains(&run.start);
@@ -94,7 +94,7 @@ impl Job {
             }
             _ => false,
         };
-        assert!(is_right, "{} at {due} has {own:?}: {status}", self.name);
+        assert!(is_correct, "{} at {due} has {own:?}: {status}", self.name);
         let is_due = |run: &Run| self.due_times().any(|due| due == run.due);
         assert!(runs.iter().all(is_due), "{}: {runs:?}", self.name);
         !own.is_empty()

@@ -23,7 +23,7 @@ fn starts(jobs: &[Job], hosts: &Hosts) -> usize {
     jobs.iter().map(|job| job.runs(hosts).len()).sum()
 }
 
-/// Ends the leader of `program`, or pauses it, until another one leads.
+/// Kills or pauses the leader of `program`, and waits for a new leader.
 fn depose(hosts: &mut Hosts, program: Program, signal: Signal) {
     let leader = hosts.leader(program, None);
     hosts.node(leader, program).signal(signal);

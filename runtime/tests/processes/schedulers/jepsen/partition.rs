@@ -28,7 +28,8 @@ struct Split {
 }
 
 impl Split {
-    /// Why no scheduler that keeps its other promises had to start the scheduled time.
+    /// Why a correct scheduler could not have started a run for this scheduled time, if there is
+    /// such a reason.
     fn excuse(&self, job: &Job, due: i64, runs: &[Run], status: &Value) -> Option<&'static str> {
         let Range {
             start: cut,

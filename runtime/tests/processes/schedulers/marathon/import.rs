@@ -261,7 +261,8 @@ fn a_refused_resume_starts_the_definition_here() {
             assert_eq!(app[key], before[key], "{id}: {key}");
         }
     }
-    // No agent exists, so the deployment stays. Only a single one orders the start.
+    // There is no agent, so the deployment stays in progress. The start order holds only within a
+    // single deployment.
     let deployments = service.api.get("/v2/deployments").json();
     let affected = deployments[0]["affectedApps"].as_array().unwrap();
     assert_eq!(affected.len(), counts.len(), "{deployments}");

@@ -2,7 +2,7 @@
 
 mod import;
 mod pods;
-mod seeds;
+mod samples;
 mod stand_ins;
 
 use crate::support::cluster::Cluster;

@@ -33,12 +33,12 @@ fn pod(word: &str, stop: &str, volume: &Value) -> Value {
     json!({ "id": "/p", "containers": [web, side], "volumes": [volume] })
 }
 
-/// Waits until the pod has one stable instance that is not `former`.
-fn stable(api: &Api, former: &Value) -> Value {
+/// Waits until the pod has one stable instance that is not `previous`.
+fn stable(api: &Api, previous: &Value) -> Value {
     let mut status = api.until("/v2/pods/p::status", "a new instance is stable", |status| {
         let instance = &status["instances"][0];
         status["status"] == "STABLE"
-            && instance["id"] != former["id"]
+            && instance["id"] != previous["id"]
             && instance["containers"][0]["checkResult"]["http"]["statusCode"] == 404
     });
     status["instances"][0].take()

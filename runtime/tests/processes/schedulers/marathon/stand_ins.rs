@@ -1,4 +1,4 @@
-//! Small programs that answer as those of the seed definitions do, and a network of its own for
+//! Small programs that respond like those of the sample definitions, and a separate network for
 //! them.
 
 use std::fs;

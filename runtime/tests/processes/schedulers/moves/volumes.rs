@@ -12,7 +12,7 @@ use std::fs;
 use std::io::Write;
 use tepui_testkit::node::Node;
 
-/// The app `/db` on the first of two agents. Each has room for its volume only once.
+/// The app `/db` on the first of two agents. Each agent has space for only one copy of its volume.
 struct Site {
     service: Node,
     cluster: Cluster,
@@ -150,7 +150,10 @@ fn a_killed_move_can_be_repeated() {
     let preview = site
         .cluster
         .says(0, &[&repeat[..], &["--dry-run"]].concat());
-    assert!(preview.contains("returns to 1 instance"), "{preview}");
+    assert!(
+        preview.contains("is scaled back to 1 instance"),
+        "{preview}"
+    );
     assert_eq!(site.states(), ["idle", "spare"]);
     site.cluster.says(0, &repeat);
     site.until_starts(2);

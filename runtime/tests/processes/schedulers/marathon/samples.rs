@@ -27,7 +27,7 @@ const HTTPIE: &[&str] = &[
     "User-Agent: HTTPie/0.8.0",
 ];
 
-struct Seeds<'a> {
+struct Samples<'a> {
     site: &'a Cluster,
     api: &'a Api,
     directory: PathBuf,
@@ -37,13 +37,17 @@ struct Seeds<'a> {
 #[test]
 fn the_documents_apps_do_what_they_say() {
     if let Some(directory) = shared("seeds") {
-        with_engine("the_documents_apps_do_what_they_say", directory, |seeds| {
-            seeds.send("POST", "", "basic-0", JSON).expect(201);
-            seeds.invalid();
-            seeds.shell_loop();
-            seeds.pages();
-            seeds.output("basic-0", "Hello Marathon");
-        });
+        with_engine(
+            "the_documents_apps_do_what_they_say",
+            directory,
+            |samples| {
+                samples.send("POST", "", "basic-0", JSON).expect(201);
+                samples.invalid();
+                samples.shell_loop();
+                samples.pages();
+                samples.output("basic-0", "Hello Marathon");
+            },
+        );
     }
 }
 
@@ -77,15 +81,15 @@ fn apps_in_docker_are_checked_replaced_and_constrained() {
         fs::write(file, app.to_string()).unwrap();
     }
     let test = "apps_in_docker_are_checked_replaced_and_constrained";
-    with_engine(test, directory.path().to_owned(), |seeds| {
-        seeds.invalid();
-        seeds.shell_loop();
+    with_engine(test, directory.path().to_owned(), |samples| {
+        samples.invalid();
+        samples.shell_loop();
     });
 }
 
 /// Runs `first`, and then the steps of a health check and of a constraint. `directory` has the
 /// definitions.
-fn with_engine(test: &str, directory: PathBuf, first: fn(&Seeds<'_>)) {
+fn with_engine(test: &str, directory: PathBuf, first: fn(&Samples<'_>)) {
     let programs = [
         "dockerd",
         "docker-registry",
@@ -118,21 +122,21 @@ fn with_engine(test: &str, directory: PathBuf, first: fn(&Seeds<'_>)) {
         site.add_agent(&[&socket, &variables, &name, "--host_path_volumes=/"]);
     }
     let service = site.service(&[]);
-    let seeds = Seeds {
+    let samples = Samples {
         site: &site,
         api: &service.api,
         directory,
         replacements,
     };
-    first(&seeds);
+    first(&samples);
     service.api.delete("/v2/groups").expect(200);
-    seeds.health_check();
-    seeds.constraint();
+    samples.health_check();
+    samples.constraint();
     service.api.delete("/v2/groups?force=true").expect(200);
     until("the engine has no container", || engine.is_empty());
 }
 
-impl Seeds<'_> {
+impl Samples<'_> {
     /// `curl -H HEADER -d @FILE -X METHOD http://HOST:PORT/v2/apps/ID`.
     fn send(&self, method: &str, id: &str, name: &str, headers: &[&str]) -> Response {
         let name = format!("marathon-app-{name}.json");
@@ -257,7 +261,7 @@ impl Seeds<'_> {
             tasks(&app).iter().all(|task| task["host"] == HOSTS[1]),
             "{app}"
         );
-        // This signal also ends the agent's tasks.
+        // This signal also stops the agent's tasks.
         self.site.agents[1].signal(Signal::SIGUSR1);
         let path = format!("/v2/apps/{GAME}?embed=tepui");
         self.api

@@ -73,12 +73,12 @@ fn definitions_that_users_post_first_run() {
     ];
     let name = "definitions_that_users_post_first_run";
     let is_possible = |_: &_| is_root() && available(&programs) && apart(module_path!(), name, "");
-    let Some(seeds) = shared("seeds").filter(is_possible) else {
+    let Some(samples) = shared("seeds").filter(is_possible) else {
         return;
     };
-    let read = |name: String| fs::read_to_string(seeds.join(name)).unwrap();
+    let read = |name: String| fs::read_to_string(samples.join(name)).unwrap();
     let registry = Registry::start();
-    images::push(&registry, &seeds);
+    images::push(&registry, &samples);
     let directory = tempfile::tempdir().unwrap();
     let files = FileServer::start(directory.path());
     let engine = Engine::start(true).unwrap();
@@ -108,7 +108,7 @@ fn definitions_that_users_post_first_run() {
     for (name, output) in JOBS {
         let mut job = Job::read(&read(format!("chronos-job-{name}.json")));
         job.set_image(|image| images::in_registry(&registry, image));
-        job.set_uris(|path| path.replace("/usr/local/mesos/chronos", seeds.to_str().unwrap()));
+        job.set_uris(|path| path.replace("/usr/local/mesos/chronos", samples.to_str().unwrap()));
         tasks.push(job.task(DUE, 0, &place));
         runs.push((job.task_id(DUE, 0), output));
     }
@@ -135,10 +135,10 @@ fn definitions_that_users_post_first_run() {
 
 #[test]
 fn an_application_without_a_program_is_refused() {
-    let Some(seeds) = shared("seeds") else {
+    let Some(samples) = shared("seeds") else {
         return;
     };
-    let text = fs::read_to_string(seeds.join("marathon-app-registry-invalid.json")).unwrap();
+    let text = fs::read_to_string(samples.join("marathon-app-registry-invalid.json")).unwrap();
     let why = App::read(&text).unwrap_err();
     assert!(why.starts_with("AppDefinition must either contain one of 'cmd' or 'args'"));
 }

@@ -23,12 +23,12 @@ const SERVERS: [(&str, &str); 3] = [
     ),
 ];
 
-/// Uploads all images. `seeds` is the directory of the definitions.
-pub fn push(registry: &Registry, seeds: &Path) {
+/// Uploads all images. `samples` is the directory of the definitions.
+pub fn push(registry: &Registry, samples: &Path) {
     let builder = Builder::new();
     builder
         .insert(programs().path(), "/bin")
-        .insert(&seeds.join("hello-chronos.sh"), "/hello-chronos.sh")
+        .insert(&samples.join("hello-chronos.sh"), "/hello-chronos.sh")
         .configure(&["--config.cmd", "/hello-chronos.sh"]);
     registry.push(&builder, "mesos-in-action/hello-chronos:v1", &[]);
     for (name, script) in SERVERS {

@@ -1,4 +1,4 @@
-//! What a cluster refuses while it has nodes of the former release.
+//! What a cluster refuses while some nodes run the previous release.
 
 use crate::support::cluster::Cluster;
 use crate::support::until;
@@ -25,7 +25,7 @@ fn secrets_and_securing_wait_for_all_masters_and_agents() {
     };
     cluster.masters[follower].kill();
     answers(&cluster, 409, "does not answer");
-    // The variable, unlike a flag, can be taken back.
+    // Unlike a flag, the variable can be removed from the command again.
     cluster.masters[follower]
         .command
         .env("TEPUI_WIRE_VERSION", "5");
@@ -34,7 +34,7 @@ fn secrets_and_securing_wait_for_all_masters_and_agents() {
     cluster.masters[follower].kill();
     let upgraded = &mut cluster.masters[follower];
     upgraded.command.env_remove("TEPUI_WIRE_VERSION");
-    // The former release has ignored this variable.
+    // The previous release ignored this variable.
     upgraded.command.env("MESOS_TOKEN_FILE", "/missing");
     upgraded.start();
     answers(&cluster, 409, "Upgrade all agents first");
