@@ -1,8 +1,8 @@
 # What breaks: the leader dies while a placement policy decides in which order agents are offered to
-# the frameworks of three roles, whose tasks come and go.
+# the frameworks of three roles, whose tasks start and finish.
 # What must hold: the order does not change who gets what. Every invariant of the allocator holds
 # (shares are recounted, free resources are never forgotten or offered twice), the next leader
-# orders by the mix of tasks that returning agents report, and all jobs end.
+# orders by the mix of tasks that returning agents report, and all jobs finish.
 seed: 4
 cluster:
   masters: 3
