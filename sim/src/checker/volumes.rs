@@ -132,7 +132,7 @@ mod tests {
             volumes: volumes.clone(),
         };
         let nothing = Resources::EMPTY;
-        assert!(checker.on_wiped(1, &volumes).is_ok(), "nobody has it yet");
+        assert!(checker.on_wiped(1, &volumes).is_ok(), "it has no data yet");
         checker.on_done(1, &create);
         assert!(checker.on_report(1, &volumes).is_ok());
         assert!(checker.on_report(2, &nothing).is_ok(), "another agent");

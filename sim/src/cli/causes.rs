@@ -170,7 +170,7 @@ mod tests {
         for seed in [9, 4, 7, 2, 8] {
             causes.add(&failed(seed, &format!("{seed} tasks wait")));
         }
-        assert!(causes.add(&failed(1, "nobody leads")));
+        assert!(causes.add(&failed(1, "no master leads")));
         let groups = causes.groups();
         assert_eq!((groups[0].count, &groups[0].seeds[..]), (5, &[2, 4, 7][..]));
         assert_eq!(groups[0].found, "2 tasks wait");

@@ -234,7 +234,7 @@ mod tests {
         let mut all = Connections::default();
         let one = all.open(NodeIndex(1), Peer::Outbound(0), NodeIndex(0), false);
         assert!(all.close(one, Side::Opener).is_none());
-        assert!(all.find(one).is_some(), "the acceptor still believes");
+        assert!(all.find(one).is_some(), "the acceptor has not closed it");
         all.find(one)
             .unwrap()
             .lane(Side::Acceptor)

@@ -193,18 +193,18 @@ impl Run<'_> {
         };
         let from = script.from.as_ref().map(|target| self.node_filter(target));
         let to = script.to.as_ref().map(|target| self.node_filter(target));
-        let nobody = NodeFilter::Of(Vec::new());
+        let no_node = NodeFilter::Of(Vec::new());
         if [&from, &to]
             .into_iter()
             .flatten()
-            .any(|whose| *whose == nobody)
+            .any(|whose| *whose == no_node)
         {
             return false;
         }
         let show = |target: &Option<Target>| {
             target
                 .as_ref()
-                .map_or("anybody".into(), ToString::to_string)
+                .map_or("any node".into(), ToString::to_string)
         };
         self.announce(&format!(
             "{} {} from {} to {} {word}",

@@ -91,7 +91,7 @@ pub(super) fn change(state: &ChangeState) -> String {
         ChangeState::Waiting(why) => why.to_string(),
         ChangeState::Refused(why) => format!("refused: {why}"),
         ChangeState::NotLeading { leader } => {
-            let leader = leader.map_or("nobody".to_owned(), |id: MasterId| id.to_string());
+            let leader = leader.map_or("no master".to_owned(), |id: MasterId| id.to_string());
             format!("this master does not lead, {leader} does")
         }
     }
