@@ -170,9 +170,9 @@ pub(in super::super) async fn intercept(
     };
     let Some((caller, container_id)) = found.and_then(|id| Some((own.caller(&id)?, id))) else {
         if token.is_some() {
-            let nobody = own.gate.anonymous(&arrival);
+            let anonymous = own.gate.anonymous(&arrival);
             let status = StatusCode::UNAUTHORIZED;
-            own.gate.audit(&nobody, &asked, status, Some(INVALID));
+            own.gate.audit(&anonymous, &asked, status, Some(INVALID));
             return (status, [(header::WWW_AUTHENTICATE, "Bearer")], INVALID).into_response();
         }
         if !is_of_executors || mode == Mode::Secure {
