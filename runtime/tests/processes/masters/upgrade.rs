@@ -12,7 +12,8 @@ use tepui_core::wire::{Format, VERSION};
 const ALL: [usize; 3] = [1, 2, 3];
 
 impl Masters {
-    /// Starts a master in this release or, with `previous`, in an earlier one. Waits until it votes.
+    /// Starts a master in this release or, with `previous`, in an earlier one. Waits until it
+    /// votes.
     fn start_master(&mut self, id: usize, previous: bool) {
         self.0.master_flags = flags(previous);
         self.start(id, &ALL);

@@ -1,5 +1,5 @@
 //! Tests every call of a master's v1 operator API, in both codecs, with each of its outcomes. The
-//! outcomes must be those in `docs/reference/operator-api.md`; `TEPUI_REWRITE=1` rewrites that file.
+//! outcomes must be those in `docs/reference/operator-api.md`; `TEPUI_REWRITE=1` rewrites it.
 
 mod script;
 

@@ -29,7 +29,7 @@ impl Observer {
             Connection::open_as(
                 &crate::secure::identity(),
                 &address,
-                tepui_harness::PATIENCE,
+                tepui_harness::WAIT_TIMEOUT,
             )
         };
         let asked = spawn_blocking(move || {

@@ -62,8 +62,11 @@ pub fn measure(address: &str, reads: usize) -> io::Result<Pages> {
 
 /// Opens the stream of changes, and reads it in the background until the master exits.
 fn listen(address: &str) -> io::Result<()> {
-    let mut stream =
-        Connection::open_as(&crate::secure::identity(), address, tepui_harness::PATIENCE)?;
+    let mut stream = Connection::open_as(
+        &crate::secure::identity(),
+        address,
+        tepui_harness::WAIT_TIMEOUT,
+    )?;
     stream.send("GET", "/tepui/v1/events", &[], b"");
     std::thread::spawn(move || io::copy(&mut stream.reader, &mut io::sink()));
     Ok(())

@@ -385,8 +385,11 @@ fn calls_while(
 /// Sends a request and reads the whole response. Returns the length of its body.
 pub(super) fn ask(address: &str, method: &str, path: &str, body: &str) -> std::io::Result<usize> {
     let headers = [("Connection", "close"), ("Content-Type", JSON)];
-    let mut connection =
-        Connection::open_as(&crate::secure::identity(), address, tepui_harness::PATIENCE)?;
+    let mut connection = Connection::open_as(
+        &crate::secure::identity(),
+        address,
+        tepui_harness::WAIT_TIMEOUT,
+    )?;
     let response = connection.ask(method, path, &headers, body.as_bytes())?;
     match response.status {
         200 => Ok(response.body.len()),

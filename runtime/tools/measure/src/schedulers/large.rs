@@ -59,9 +59,12 @@ fn path(number: usize) -> String {
 /// Posts each app with a request of its own, while a client of the event stream never reads.
 async fn create(api: &Api, apps: usize, times: &mut Times) -> Result<(), String> {
     times.stage = "posting the apps";
-    let mut stalled =
-        Connection::open_as(&crate::secure::identity(), &api.0, tepui_harness::PATIENCE)
-            .map_err(|error| error.to_string())?;
+    let mut stalled = Connection::open_as(
+        &crate::secure::identity(),
+        &api.0,
+        tepui_harness::WAIT_TIMEOUT,
+    )
+    .map_err(|error| error.to_string())?;
     stalled.send("GET", "/v2/events", &[], b"");
     let start = Instant::now();
     let mut clients = JoinSet::new();
