@@ -58,10 +58,10 @@ pub fn find(cluster: &Cluster, change: &Change, runs: usize) -> Vec<String> {
                 uncertainties.push(gap.to_string());
             }
             Gap::HiddenApps => {
-                uncertainties.extend(after().filter_map(|app| new_port(cluster, app)))
+                uncertainties.extend(after().filter_map(|app| new_port(cluster, app)));
             }
             Gap::Described => {
-                uncertainties.extend(after().filter_map(|app| of_old_copy(cluster, app)))
+                uncertainties.extend(after().filter_map(|app| of_old_copy(cluster, app)));
             }
             Gap::HiddenQuota(_) | Gap::HiddenDeployment(_) | Gap::HiddenJobs => {}
             Gap::HiddenSecrets | Gap::SchedulerSettings(_) | Gap::NotRecorded(_) => {}

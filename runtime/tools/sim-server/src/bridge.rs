@@ -12,7 +12,7 @@ use tepui_core::master::{Input, MasterNode};
 use tepui_node::cli::report;
 use tepui_node::driver::Event;
 use tepui_sim::clock::Clock;
-use tepui_sim::framework::OwnPromises;
+use tepui_sim::framework::CustomChecks;
 use tepui_sim::machine::{SimNode, Spec};
 use tepui_sim::node::{NodeIndex, Process, Role};
 use tepui_sim::run::Pacer;
@@ -260,11 +260,11 @@ impl Pacer for Bridge {
         self.node = world.add_node(&self.demands.name, Role::Framework, Spec::Outside, clock);
         self.links = Links::new(self.node);
         // This entry makes the timeline show when the scheduler's tasks finish.
-        let promises = OwnPromises {
+        let checks = CustomChecks {
             running: |_| Ok(()),
             started: |_, _| Ok(()),
         };
-        world.observer.own_promises.insert(self.node, promises);
+        world.observer.custom_checks.insert(self.node, checks);
         world.start(self.node);
     }
 

@@ -13,7 +13,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use tepui_core::placement::{Dimension, Lacks};
-use tepui_plan::PlanError;
 use tepui_plan::cluster::{Demand, ModelNames, Workload, shape_in_words};
 use tepui_plan::fit::{self, Cause, FitResult, Headroom, explain, place_all};
 use tepui_plan::grow::{mix_left, usual_steps};
