@@ -99,7 +99,7 @@ pub(super) fn haproxy(flags: HaproxyFlags) -> Result<ExitCode, Failure> {
 
 fn until_signal(
     credentials: &Credentials,
-    work: impl Future<Output = Result<(), String>>,
+    work: impl Future<Output = Result<(), tepui_discovery::Error>>,
 ) -> Result<ExitCode, Failure> {
     let directory = credentials.install()?;
     process::block_on(2, async {

@@ -187,9 +187,10 @@ fn wait(joining: impl Future<Output = Result<HostIdentity, Refused>>) -> Result<
 /// Checks that the host in `directory` has the cluster and the role that `token` grants.
 fn fits(identity: &HostIdentity, token: &Token, directory: &Path) -> Result<(), String> {
     // The chain includes previous CAs, which old tokens refer to.
-    let known = certificates::from_pem(&format!("{}{}", identity.chain, identity.authorities))?;
+    let known = certificates::from_pem(&format!("{}{}", identity.chain, identity.authorities))
+        .map_err(|error| error.to_string())?;
     let is_pinned = |one: &Vec<u8>| certificates::pin(one) == Ok(token.pin);
-    let what = match identity.name()? {
+    let what = match identity.name().map_err(|error| error.to_string())? {
         _ if !known.iter().any(is_pinned) => {
             "a host of another cluster, unless the token has a typo"
         }

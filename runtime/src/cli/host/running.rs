@@ -189,9 +189,15 @@ async fn check(host: &Host, role: Role, was_written: Option<SystemTime>) -> Resu
         Role::Service => SERVICE,
         Role::Cron => CRON,
     };
-    host.security.install()?;
+    host.security.install().map_err(|error| error.to_string())?;
     let address = host.config.address(role).unwrap_or_default();
-    successful(Expect::Scheduler.get(&address, kind.leader).await?).map(drop)
+    successful(
+        Expect::Scheduler
+            .get(&address, kind.leader)
+            .await
+            .map_err(|error| error.to_string())?,
+    )
+    .map(drop)
 }
 
 /// Asks the leader to add this host's master, unless it is a member. Fails until that is done.
@@ -223,12 +229,16 @@ pub(super) async fn leader(host: &Host) -> Result<(String, Masters), String> {
     // The components renew the certificate, for example after the host was off for a long time, so
     // load it here. A master that runs in this process has already done so.
     if security::identity().is_none() {
-        host.security.install()?;
+        host.security.install().map_err(|error| error.to_string())?;
     }
     let mut asking = JoinSet::new();
     for address in host.masters() {
         asking.spawn(async move {
-            let masters = read(client::get(&address, "/masters").await?)?;
+            let masters = read(
+                client::get(&address, "/masters")
+                    .await
+                    .map_err(|error| error.to_string())?,
+            )?;
             Ok((address, masters))
         });
     }
@@ -250,7 +260,8 @@ pub(super) async fn leader(host: &Host) -> Result<(String, Masters), String> {
 pub(super) async fn flags_of(master: &str) -> Result<MasterFlags, String> {
     let began = Instant::now();
     loop {
-        match client::get(master, "/flags").await.and_then(read) {
+        let response = client::get(master, "/flags").await;
+        match response.map_err(|error| error.to_string()).and_then(read) {
             Err(_) if began.elapsed() < QUIET_PERIOD => tokio::time::sleep(READY_PAUSE).await,
             result => return result,
         }
@@ -264,7 +275,11 @@ pub(super) async fn post<T: DeserializeOwned>(
     body: &impl Serialize,
 ) -> Result<T, String> {
     let body = serde_json::to_vec(body).expect("plain data can be written");
-    read(client::post(leader, path, &body).await?)
+    read(
+        client::post(leader, path, &body)
+            .await
+            .map_err(|error| error.to_string())?,
+    )
 }
 
 fn read<T: DeserializeOwned>(answer: Answer) -> Result<T, String> {

@@ -301,7 +301,7 @@ impl Question {
                     let refusal = refusal(&self.address, answer.status.as_u16(), &answer.body);
                     return Err(refusal.unwrap_or_else(other));
                 }
-                Err(why) => (why, None),
+                Err(error) => (error.to_string(), None),
             };
             self.note(Unanswered { why, by });
             tokio::time::sleep(PAUSE).await;
