@@ -10,6 +10,7 @@ use std::path::Path;
 use tepui_security::api;
 use tepui_security::certificates;
 use tepui_security::directory::{self, Directory};
+use tepui_security::token::Token;
 use tepui_testkit::http::Response;
 use tepui_testkit::identity::Identity;
 use tepui_testkit::node::Node;
@@ -29,7 +30,7 @@ pub(super) fn join(
     let directory = Directory::new(directory);
     let masters = [master.to_owned()];
     let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-    let token = token.parse()?;
+    let token = token.parse::<Token>().map_err(|error| error.to_string())?;
     let joining = directory::join(&directory, &masters, &token, "127.0.0.9:5050", &names);
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(joining).map_err(|refused| refused.why)
