@@ -33,7 +33,7 @@ use change::Change;
 use cluster::{Cluster, choose_scheduler};
 use copy::{Programs, Selectors};
 use rehearsal::{Rehearsal, Say};
-use runs::{Player, Wrong};
+use runs::{RunFailure, Runner};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::process::ExitCode;
@@ -146,7 +146,7 @@ pub fn rehearse(
     let interrupted = Arc::new(AtomicBool::new(false));
     watch(Arc::clone(&interrupted));
     let cores = || std::thread::available_parallelism().map_or(1, usize::from);
-    let player = Player {
+    let runner = Runner {
         cluster: &cluster,
         threads: flags.outputs.jobs.map_or_else(cores, usize::from),
         interrupted: &interrupted,
@@ -156,10 +156,10 @@ pub fn rehearse(
         true => eprintln!("{}", plain(line)),
         false => say(line),
     };
-    let Some(rehearsal) = Rehearsal::play(&player, change, flags.outputs.runs, &mut early)? else {
+    let Some(rehearsal) = Rehearsal::play(&runner, change, flags.outputs.runs, &mut early)? else {
         return Ok(code::INTERRUPTED);
     };
-    conclude(flags, &player, &rehearsal, say)
+    conclude(flags, &runner, &rehearsal, say)
 }
 
 fn write(path: Option<&Path>, text: &dyn Fn() -> String) -> Result<(), Failure> {
@@ -171,7 +171,7 @@ fn write(path: Option<&Path>, text: &dyn Fn() -> String) -> Result<(), Failure> 
 /// Prints the verdict, writes the requested files, and returns the exit code.
 fn conclude(
     flags: &Flags,
-    player: &Player<'_>,
+    runner: &Runner<'_>,
     rehearsal: &Rehearsal,
     say: Say<'_>,
 ) -> Result<u8, Failure> {
@@ -185,10 +185,10 @@ fn conclude(
         line(text);
     }
     let remedies = match shown.wrong {
-        None | Some(Wrong::Broken(_) | Wrong::Refused(_)) => Vec::new(),
-        Some(_) => remedies::find(player, change, &rehearsal.failed()),
+        None | Some(RunFailure::Broken(_) | RunFailure::Refused(_)) => Vec::new(),
+        Some(_) => remedies::find(runner, change, &rehearsal.failed()),
     };
-    let assumed = words::assumed(player.cluster, change, shown);
+    let assumed = words::assumed(runner.cluster, change, shown);
     for (title, items) in [("What would help:", &remedies), ("Assumed:", &assumed)] {
         if !items.is_empty() {
             line("");
@@ -204,11 +204,11 @@ fn conclude(
         .as_ref()
         .map(|file| command_line(&["sim", "run", file]));
     write(outputs.scenario.as_deref(), &|| {
-        player.text(change, shown.seed, Some(&player.copy(change, shown.seed)))
+        runner.text(change, shown.seed, Some(&runner.copy(change, shown.seed)))
     })?;
     if outputs.html.is_some() || outputs.svg.is_some() {
         let name = file.as_deref().unwrap_or("rehearsal");
-        let plan = player.plan(change, shown.seed, name)?;
+        let plan = runner.plan(change, shown.seed, name)?;
         let mut story = explain::story(&plan, &explain::outcome(&plan, shown.seed));
         story.title = format!("Rehearsal of {}", words::what(change, shown.seed));
         story.answer.clone_from(&answer);
@@ -219,7 +219,7 @@ fn conclude(
         write(outputs.html.as_deref(), &|| story.html(&Default::default()))?;
         write(outputs.svg.as_deref(), &|| story.svg())?;
     }
-    let has_run = !matches!(shown.wrong, None | Some(Wrong::Refused(_)));
+    let has_run = !matches!(shown.wrong, None | Some(RunFailure::Refused(_)));
     if has_run || repeat.is_some() {
         line("");
         line(&match &repeat {
@@ -241,11 +241,11 @@ fn conclude(
 fn verdict(rehearsal: &Rehearsal, runs: u64) -> (&'static str, u8) {
     let shown = rehearsal.shown();
     match shown.wrong {
-        Some(Wrong::Broken(_)) => ("simulation_failed", runs::BROKEN),
-        Some(Wrong::NotDone(_)) => ("not_done", code::FAILED),
-        Some(Wrong::Failed(_)) => ("deployment_failed", code::FAILED),
-        Some(Wrong::TooFew(_)) => ("too_few_serve", code::FAILED),
-        Some(Wrong::Refused(_)) => ("refused", code::FAILED),
+        Some(RunFailure::Broken(_)) => ("simulation_failed", runs::BROKEN),
+        Some(RunFailure::NotDone(_)) => ("not_done", code::FAILED),
+        Some(RunFailure::Failed(_)) => ("deployment_failed", code::FAILED),
+        Some(RunFailure::TooFew(_)) => ("too_few_serve", code::FAILED),
+        Some(RunFailure::Refused(_)) => ("refused", code::FAILED),
         None if (rehearsal.count as u64) < runs => ("interrupted", code::INTERRUPTED),
         None if !rehearsal.uncertainties.is_empty() => ("cannot_tell", CANNOT_TELL),
         None if shown.returned.is_some() => ("returned", code::DONE),

@@ -4,7 +4,7 @@
 
 use crate::change::Change;
 use crate::remedies::SEEDS_MAX;
-use crate::runs::{Played, Player, Wrong};
+use crate::runs::{RunFailure, RunResult, Runner};
 use crate::uncertainties;
 use crate::words;
 use std::cmp::Reverse;
@@ -29,7 +29,7 @@ pub struct Rehearsal {
     /// The smallest part of the change that goes wrong, or the whole change.
     pub change: Change,
     /// The runs of `change`; at least one.
-    runs: Vec<Played>,
+    runs: Vec<RunResult>,
     /// How many runs the answer counts, and how many of them went wrong.
     pub count: usize,
     pub wrong: usize,
@@ -44,30 +44,30 @@ pub struct Rehearsal {
 impl Rehearsal {
     /// Runs the rehearsal. `None` if Ctrl-C was pressed before the first run.
     pub fn play(
-        player: &Player<'_>,
+        runner: &Runner<'_>,
         mut change: Change,
         runs: u64,
         say: Say<'_>,
     ) -> Result<Option<Rehearsal>, Failure> {
-        if let Some(why) = uncertainties::obstacle(player.cluster, &change) {
-            let refused = Played {
+        if let Some(why) = uncertainties::obstacle(runner.cluster, &change) {
+            let refused = RunResult {
                 seed: 1,
-                wrong: Some(Wrong::Refused(why)),
-                ..Played::default()
+                wrong: Some(RunFailure::Refused(why)),
+                ..RunResult::default()
             };
-            let mut all = Rehearsal::of(player, change, vec![refused]);
+            let mut all = Rehearsal::of(runner, change, vec![refused]);
             all.notes.clear();
             return Ok(Some(all));
         }
-        let is_large = player.cluster.machines.len() > AGENTS_LARGE;
+        let is_large = runner.cluster.machines.len() > AGENTS_LARGE;
         let first_runs = if is_large { FIRST / 2 } else { FIRST };
         let first = 1..=first_runs.min(runs);
         if let Some([alone, _]) = change.parts() {
             // Measure the first part alone, because the rest of the change is timed to happen in
             // the middle of it.
-            let played = player.many(&alone, &first)?;
+            let played = runner.many(&alone, &first)?;
             if played.iter().any(|run| run.wrong.is_some()) {
-                let mut all = Rehearsal::of(player, alone, played);
+                let mut all = Rehearsal::of(runner, alone, played);
                 all.notes.push(
                     "So the drain or loss of hosts in the middle of it was not tried.".into(),
                 );
@@ -75,30 +75,30 @@ impl Rehearsal {
             }
             change.span = played.iter().map(|run| run.took).max().unwrap_or_default();
         }
-        let played = player.many(&change, &first)?;
+        let played = runner.many(&change, &first)?;
         if played.is_empty() {
             return Ok(None);
         }
-        let mut all = Rehearsal::of(player, change, played);
+        let mut all = Rehearsal::of(runner, change, played);
         if all.should_continue(runs) {
             // Count all requested runs, because the remaining losses will still be tried.
-            all.uncertainties = uncertainties::find(player.cluster, &all.change, runs as usize);
+            all.uncertainties = uncertainties::find(runner.cluster, &all.change, runs as usize);
             say(&format!("So far: {}", all.answer()));
         }
         if all.should_continue(runs) {
-            all = all.with_more(player, runs)?;
+            all = all.with_more(runner, runs)?;
         }
-        all.reduce(player)?;
+        all.reduce(runner)?;
         Ok(Some(all))
     }
 
-    fn of(player: &Player<'_>, change: Change, runs: Vec<Played>) -> Rehearsal {
+    fn of(runner: &Runner<'_>, change: Change, runs: Vec<RunResult>) -> Rehearsal {
         let wrong = runs.iter().filter(|run| run.wrong.is_some()).count();
         let notes = Vec::from_iter((wrong > 0).then(|| words::how_often(&change, &runs)));
         Rehearsal {
             count: runs.len(),
-            uncertainties: uncertainties::find(player.cluster, &change, runs.len()),
-            removal: words::removal(player.cluster, &change),
+            uncertainties: uncertainties::find(runner.cluster, &change, runs.len()),
+            removal: words::removal(runner.cluster, &change),
             change,
             runs,
             wrong,
@@ -111,10 +111,10 @@ impl Rehearsal {
         (self.count as u64) < runs && (self.wrong == 0 || self.count < self.change.losses.len())
     }
 
-    fn with_more(mut self, player: &Player<'_>, runs: u64) -> Result<Rehearsal, Failure> {
+    fn with_more(mut self, runner: &Runner<'_>, runs: u64) -> Result<Rehearsal, Failure> {
         let bar = tepui_render::progress::bar("rehearse", runs, "runs");
         let mut logged = Instant::now();
-        while self.should_continue(runs) && !player.is_interrupted() {
+        while self.should_continue(runs) && !runner.is_interrupted() {
             let done = self.count as u64;
             bar.set_position(done);
             if bar.is_hidden() && logged.elapsed() >= PROGRESS_EVERY {
@@ -126,29 +126,29 @@ impl Rehearsal {
             } else {
                 runs
             };
-            let more = player.many(&self.change, &(done + 1..=last.min(done + BATCH)))?;
+            let more = runner.many(&self.change, &(done + 1..=last.min(done + BATCH)))?;
             self.wrong += more.iter().filter(|run| run.wrong.is_some()).count();
             self.runs.extend(more);
             self.count = self.runs.len();
         }
         bar.finish_and_clear();
-        Ok(Rehearsal::of(player, self.change, self.runs))
+        Ok(Rehearsal::of(runner, self.change, self.runs))
     }
 
     /// Drops the first part of the change if the rest fails in the same way without it. Agents and
     /// apps are never dropped, because the run must still represent the user's cluster.
-    fn reduce(&mut self, player: &Player<'_>) -> Result<(), Failure> {
+    fn reduce(&mut self, runner: &Runner<'_>) -> Result<(), Failure> {
         if self.wrong == 0 {
             return Ok(());
         }
         let Some([_, rest]) = self.change.parts() else {
             return Ok(());
         };
-        let kind = |run: &Played| run.wrong.as_ref().map(std::mem::discriminant);
+        let kind = |run: &RunResult| run.wrong.as_ref().map(std::mem::discriminant);
         let mut smaller = Vec::new();
         let mut is_harmless = false;
         for run in self.failed().into_iter().take(SEEDS_MAX) {
-            let again = player.one(&rest, run.seed)?;
+            let again = runner.one(&rest, run.seed)?;
             if kind(&again) != kind(run) {
                 is_harmless = again.wrong.is_none();
                 break;
@@ -167,11 +167,11 @@ impl Rehearsal {
     }
 
     /// The failed runs: the most serious kind of failure first, and within a kind the smallest run.
-    pub fn failed(&self) -> Vec<&Played> {
-        let mut all: Vec<&Played> = self.runs.iter().filter(|run| run.wrong.is_some()).collect();
+    pub fn failed(&self) -> Vec<&RunResult> {
+        let mut all: Vec<&RunResult> = self.runs.iter().filter(|run| run.wrong.is_some()).collect();
         all.sort_by_key(|run| match run.wrong {
-            Some(Wrong::Broken(_)) => (0, run.events),
-            Some(Wrong::NotDone(_) | Wrong::Failed(_)) => (1, run.events),
+            Some(RunFailure::Broken(_)) => (0, run.events),
+            Some(RunFailure::NotDone(_) | RunFailure::Failed(_)) => (1, run.events),
             _ => (2, run.events),
         });
         all
@@ -179,7 +179,7 @@ impl Rehearsal {
 
     /// The smallest failed run. If none failed, the longest of the runs with the fewest ready
     /// instances.
-    pub fn shown(&self) -> &Played {
+    pub fn shown(&self) -> &RunResult {
         let share = |run| words::weakest(run).map(|(_, one, size)| words::share(one.least, size));
         let worst = self
             .runs

@@ -2,7 +2,7 @@
 //! from where instances run.
 
 use crate::change::Change;
-use crate::runs::{Played, Player, Serving, Wrong};
+use crate::runs::{RunFailure, RunResult, Runner, Serving};
 use crate::words::{some, time};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,51 +19,54 @@ pub const SEEDS_MAX: usize = 3;
 const ADDED: [usize; 9] = [1, 2, 3, 4, 6, 8, 16, 32, 64];
 
 /// Sentences about what would help. `failed` are runs that went wrong, the shown one first.
-pub fn find(player: &Player<'_>, change: &Change, failed: &[&Played]) -> Vec<String> {
+pub fn find(runner: &Runner<'_>, change: &Change, failed: &[&RunResult]) -> Vec<String> {
     let run = failed[0];
     let failed = &failed[..failed.len().min(SEEDS_MAX)];
     let helps = |other: &Change| {
         failed.iter().all(|run| {
             // A remedy for a change that never finishes does not also have to prevent a short
             // outage.
-            let is_better = |new: Played| match (new.wrong, &run.wrong) {
-                (Some(Wrong::TooFew(id)), Some(Wrong::NotDone(_))) => {
+            let is_better = |new: RunResult| match (new.wrong, &run.wrong) {
+                (Some(RunFailure::TooFew(id)), Some(RunFailure::NotDone(_))) => {
                     run.apps.get(&id).is_some_and(|old| old.least < old.floor)
                         && other.removes_hosts()
                 }
                 (wrong, _) => wrong.is_none(),
             };
-            !player.is_interrupted() && player.one(other, run.seed).is_ok_and(is_better)
+            !runner.is_interrupted() && runner.one(other, run.seed).is_ok_and(is_better)
         })
     };
-    let is_stuck = matches!(run.wrong, Some(Wrong::NotDone(_) | Wrong::Failed(_)));
+    let is_stuck = matches!(
+        run.wrong,
+        Some(RunFailure::NotDone(_) | RunFailure::Failed(_))
+    );
     let mut trials = of_definition(change, run, is_stuck);
     if is_stuck {
         trials.extend(fewer(change, run));
-        trials.extend(without_limits(player, change, run));
-        trials.extend(longer(player, change, run));
+        trials.extend(without_limits(runner, change, run));
+        trials.extend(longer(runner, change, run));
     }
     trials.extend(starting_first(change));
     trials.extend(working_program(change));
-    trials.extend(without_rivals(player, change));
+    trials.extend(without_rivals(runner, change));
     trials.retain(|(_, other)| helps(other));
-    let agents = is_stuck.then(|| more_agents(player, change, run, &helps));
+    let agents = is_stuck.then(|| more_agents(runner, change, run, &helps));
     let texts = trials.into_iter().map(|(text, _)| text);
     let tried = |text| format!("{text} (tried in {}).", counted(failed.len(), "run"));
     let mut found: Vec<String> = texts.chain(agents.flatten()).map(tried).collect();
-    found.extend(spread(player, change, run));
+    found.extend(spread(runner, change, run));
     found
 }
 
 /// The apps that do not have all their instances at the end of a run.
-fn short(run: &Played) -> impl Iterator<Item = (&String, &Serving)> {
+fn short(run: &RunResult) -> impl Iterator<Item = (&String, &Serving)> {
     run.apps
         .iter()
         .filter(|(_, serving)| serving.at_end < serving.wanted)
 }
 
 /// If one app is scaled: the same change with only as many instances as did fit.
-fn fewer(change: &Change, run: &Played) -> Option<(String, Change)> {
+fn fewer(change: &Change, run: &RunResult) -> Option<(String, Change)> {
     let (id, serving) =
         short(run).find(|(id, _)| change.orders.scale.iter().any(|one| one.0 == **id))?;
     let mut other = change.clone();
@@ -74,7 +77,7 @@ fn fewer(change: &Change, run: &Played) -> Option<(String, Change)> {
 }
 
 /// Alternative settings to try, if the change deploys a single app.
-fn of_definition(change: &Change, run: &Played, is_stuck: bool) -> Vec<(String, Change)> {
+fn of_definition(change: &Change, run: &RunResult, is_stuck: bool) -> Vec<(String, Change)> {
     let mut trials = Vec::new();
     let orders = change.orders.editable();
     let Some(app) = orders.only_definition() else {
@@ -159,8 +162,8 @@ fn working_program(change: &Change) -> Option<(String, Change)> {
     })
 }
 
-fn without_rivals(player: &Player<'_>, change: &Change) -> Option<(String, Change)> {
-    let rivals = change.rivals(player.cluster);
+fn without_rivals(runner: &Runner<'_>, change: &Change) -> Option<(String, Change)> {
+    let rivals = change.rivals(runner.cluster);
     if rivals.is_empty() {
         return None;
     }
@@ -172,8 +175,8 @@ fn without_rivals(player: &Player<'_>, change: &Change) -> Option<(String, Chang
 }
 
 /// One candidate remedy for each role with a limit in which the run starts tasks.
-fn without_limits(player: &Player<'_>, change: &Change, run: &Played) -> Vec<(String, Change)> {
-    let cluster = player.cluster;
+fn without_limits(runner: &Runner<'_>, change: &Change, run: &RunResult) -> Vec<(String, Change)> {
+    let cluster = runner.cluster;
     let current = run
         .apps
         .keys()
@@ -203,8 +206,8 @@ fn without_limits(player: &Player<'_>, change: &Change, run: &Played) -> Vec<(St
 
 /// Tries a longer deadline if the change may just be slow. Long runs are expensive, so this is not
 /// always tried.
-fn longer(player: &Player<'_>, change: &Change, run: &Played) -> Option<(String, Change)> {
-    let apps = short(run).filter_map(|(id, _)| player.cluster.apps.get(id));
+fn longer(runner: &Runner<'_>, change: &Change, run: &RunResult) -> Option<(String, Change)> {
+    let apps = short(run).filter_map(|(id, _)| runner.cluster.apps.get(id));
     let delays = apps.filter_map(|service| match service.app().unreachable {
         UnreachableStrategy::Enabled { inactive_after, .. } => Some(inactive_after),
         UnreachableStrategy::Disabled => None,
@@ -231,12 +234,12 @@ fn longer(player: &Player<'_>, change: &Change, run: &Played) -> Option<(String,
 }
 
 fn more_agents(
-    player: &Player<'_>,
+    runner: &Runner<'_>,
     change: &Change,
-    run: &Played,
+    run: &RunResult,
     helps: &dyn Fn(&Change) -> bool,
 ) -> Option<String> {
-    let cluster = player.cluster;
+    let cluster = runner.cluster;
     let size = |machine: usize| {
         let resources = &cluster.agent(machine).info.resources;
         [resources.scalar("cpus"), resources.scalar("mem")]
@@ -279,9 +282,9 @@ fn more_agents(
 }
 
 /// Advice for an app whose instances are all on the drained or lost hosts.
-fn spread(player: &Player<'_>, change: &Change, run: &Played) -> Option<String> {
+fn spread(runner: &Runner<'_>, change: &Change, run: &RunResult) -> Option<String> {
     let short = run.apps.iter().filter(|(_, one)| one.least < one.floor);
-    let mut apps = short.filter_map(|(id, _)| Some((id, player.cluster.apps.get(id)?)));
+    let mut apps = short.filter_map(|(id, _)| Some((id, runner.cluster.apps.get(id)?)));
     let (id, service) =
         apps.find(|(_, one)| one.homes.iter().all(|home| change.removes(*home, run.seed)))?;
     let advice = match service.homes.len() {

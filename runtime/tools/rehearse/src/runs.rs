@@ -36,7 +36,7 @@ pub struct Serving {
 
 /// How a run went wrong.
 #[derive(Clone, Debug)]
-pub enum Wrong {
+pub enum RunFailure {
     /// Too few instances of this app were ready.
     TooFew(String),
     /// The change did not finish in time. Contains what was missing.
@@ -51,9 +51,9 @@ pub enum Wrong {
 
 /// The result of one run.
 #[derive(Clone, Debug, Default)]
-pub struct Played {
+pub struct RunResult {
     pub seed: u64,
-    pub wrong: Option<Wrong>,
+    pub wrong: Option<RunFailure>,
     /// Why the deployment failed, if it was rolled back.
     pub returned: Option<String>,
     /// From the beginning of the change until it was done, or the run ended.
@@ -65,13 +65,13 @@ pub struct Played {
 }
 
 /// Runs changes on one cluster.
-pub struct Player<'a> {
+pub struct Runner<'a> {
     pub cluster: &'a Cluster,
     pub threads: usize,
     pub interrupted: &'a AtomicBool,
 }
 
-impl Player<'_> {
+impl Runner<'_> {
     /// The snapshot from which the run of a seed starts.
     pub fn copy(&self, change: &Change, seed: u64) -> Value {
         tepui_export::file::write(&scenario::copy(self.cluster, change, seed))
@@ -98,17 +98,17 @@ impl Player<'_> {
         plan.map_err(|bad| Failure::usage(bad.to_string()))
     }
 
-    pub fn one(&self, change: &Change, seed: u64) -> Result<Played, Failure> {
+    pub fn one(&self, change: &Change, seed: u64) -> Result<RunResult, Failure> {
         Ok(self.run(change, seed, &self.plan(change, seed, "the change")?))
     }
 
-    fn run(&self, change: &Change, seed: u64, plan: &Plan) -> Played {
+    fn run(&self, change: &Change, seed: u64, plan: &Plan) -> RunResult {
         match explain::outcome_and_world(plan, seed) {
             Ok((outcome, world)) => self.judge(change, &outcome, &world),
-            Err(panic) => Played {
+            Err(panic) => RunResult {
                 seed,
-                wrong: Some(Wrong::Broken(panic.message)),
-                ..Played::default()
+                wrong: Some(RunFailure::Broken(panic.message)),
+                ..RunResult::default()
             },
         }
     }
@@ -118,7 +118,7 @@ impl Player<'_> {
         &self,
         change: &Change,
         seeds: &RangeInclusive<u64>,
-    ) -> Result<Vec<Played>, Failure> {
+    ) -> Result<Vec<RunResult>, Failure> {
         // Unless times or hosts are drawn, all seeds have the same scenario.
         let is_drawn = !change.losses.is_empty() || !change.span.is_zero();
         let shared = OnceLock::new();
@@ -155,7 +155,7 @@ impl Player<'_> {
         self.interrupted.load(Ordering::Relaxed)
     }
 
-    fn judge(&self, change: &Change, outcome: &Outcome, world: &World) -> Played {
+    fn judge(&self, change: &Change, outcome: &Outcome, world: &World) -> RunResult {
         let cluster = self.cluster;
         let seed = outcome.seed;
         let ready = outcome
@@ -194,7 +194,7 @@ impl Player<'_> {
             });
         let mut wrong = wrong(outcome, world, failure, &apps);
         // The scheduler would quote the exit status of a simulated program.
-        if let Some(Wrong::NotDone(why)) = &mut wrong {
+        if let Some(RunFailure::NotDone(why)) = &mut wrong {
             for (id, Serving { at_end, wanted, .. }) in &apps {
                 if at_end < wanted
                     && let Some(defect) = words::defect(&cluster.defects, id)
@@ -203,7 +203,7 @@ impl Player<'_> {
                 }
             }
         }
-        Played {
+        RunResult {
             seed,
             returned: returned.map(|one| one.why.clone()),
             last_change: last_change.since(begin),
@@ -257,12 +257,12 @@ fn wrong(
     world: &World,
     failure: Option<String>,
     apps: &BTreeMap<String, Serving>,
-) -> Option<Wrong> {
+) -> Option<RunFailure> {
     let first = outcome.violations.first();
     let found = first.map_or(String::new(), |one| one.found.clone());
     let broken = || {
         let invariant = first.map_or("", |one| &one.invariant);
-        Wrong::Broken(format!("{invariant}: {found}"))
+        RunFailure::Broken(format!("{invariant}: {found}"))
     };
     match outcome.verdict {
         Verdict::Passed => return None,
@@ -270,16 +270,16 @@ fn wrong(
         _ => return Some(broken()),
     }
     if let Some(text) = failure {
-        return Some(Wrong::Failed(text));
+        return Some(RunFailure::Failed(text));
     }
     if let Some(awaited) = world.awaited_by_users().next()
         && outcome.verdict == Verdict::Liveness
     {
-        return Some(Wrong::NotDone(awaited));
+        return Some(RunFailure::NotDone(awaited));
     }
     let short = apps.iter().filter(|(_, one)| one.least < one.floor);
     Some(match short.min_by_key(|(_, one)| one.least) {
-        Some((id, _)) => Wrong::TooFew(id.clone()),
-        None => Wrong::NotDone(found),
+        Some((id, _)) => RunFailure::TooFew(id.clone()),
+        None => RunFailure::NotDone(found),
     })
 }

@@ -2,7 +2,7 @@
 
 use crate::change::Change;
 use crate::cluster::{Cluster, Service};
-use crate::runs::{Played, Serving, Wrong};
+use crate::runs::{RunFailure, RunResult, Serving};
 use crate::scenario::{jobs, simulated};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -43,7 +43,7 @@ pub fn some(names: &[&str]) -> String {
 }
 
 /// The app with the smallest share of instances that stayed ready throughout a run.
-pub fn weakest(run: &Played) -> Option<(&String, &Serving, u32)> {
+pub fn weakest(run: &RunResult) -> Option<(&String, &Serving, u32)> {
     let sized = run
         .apps
         .iter()
@@ -58,7 +58,7 @@ pub fn share(part: u32, all: u32) -> u64 {
 }
 
 /// The answer if all runs went well. `worst` is one of them.
-pub fn fits(worst: &Played, runs: usize, times: [Duration; 2]) -> String {
+pub fn fits(worst: &RunResult, runs: usize, times: [Duration; 2]) -> String {
     let [median, longest] = times.map(time);
     let which = match runs {
         1 => "the only run".to_owned(),
@@ -150,19 +150,21 @@ pub fn what(change: &Change, seed: u64) -> String {
 }
 
 /// The answer about a run that went wrong.
-pub fn goes_wrong(change: &Change, run: &Played, wrong: &Wrong) -> String {
+pub fn goes_wrong(change: &Change, run: &RunResult, wrong: &RunFailure) -> String {
     let what = what(change, run.seed);
     match wrong {
-        Wrong::Broken(why) => format!("The simulation failed in {what}: {}", ended(why)),
-        Wrong::NotDone(why) => {
+        RunFailure::Broken(why) => format!("The simulation failed in {what}: {}", ended(why)),
+        RunFailure::NotDone(why) => {
             let within = time(change.within);
             format!(
                 "Goes wrong: {what} is not over after {within}. {}",
                 ended(why)
             )
         }
-        Wrong::Failed(how) | Wrong::Refused(how) => format!("Goes wrong: {what} {}", ended(how)),
-        Wrong::TooFew(id) => {
+        RunFailure::Failed(how) | RunFailure::Refused(how) => {
+            format!("Goes wrong: {what} {}", ended(how))
+        }
+        RunFailure::TooFew(id) => {
             let Serving {
                 least,
                 floor,
@@ -188,7 +190,7 @@ pub fn goes_wrong(change: &Change, run: &Played, wrong: &Wrong) -> String {
 }
 
 /// In how many of the runs, and with which of several losses, it went wrong.
-pub fn how_often(change: &Change, runs: &[Played]) -> String {
+pub fn how_often(change: &Change, runs: &[RunResult]) -> String {
     let failed = || runs.iter().filter(|run| run.wrong.is_some());
     let text = format!(
         "{} of {} went wrong",
@@ -208,7 +210,7 @@ pub fn how_often(change: &Change, runs: &[Played]) -> String {
 }
 
 /// The assumptions behind the verdict. `run` is the run that is shown.
-pub fn assumed(cluster: &Cluster, change: &Change, run: &Played) -> Vec<String> {
+pub fn assumed(cluster: &Cluster, change: &Change, run: &RunResult) -> Vec<String> {
     let programs = &change.programs;
     let mut all = vec![format!(
         "A program is ready {} after it starts, and exits {} after SIGTERM (--healthy-after, \
@@ -280,7 +282,7 @@ fn orders_start_unseen(cluster: &Cluster, change: &Change) -> bool {
 }
 
 /// Sentences about what the rehearsal does on the user's behalf, and about the absence of load.
-fn adaptive(cluster: &Cluster, change: &Change, run: &Played) -> Vec<String> {
+fn adaptive(cluster: &Cluster, change: &Change, run: &RunResult) -> Vec<String> {
     let orders = &change.orders;
     let names = |wanted: &dyn Fn(&App) -> bool| {
         let app = |id: &String| {

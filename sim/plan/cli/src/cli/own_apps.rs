@@ -48,7 +48,8 @@ impl Outcome {
     /// Combines both verdicts, and corrects the headline accordingly.
     pub(super) fn of(
         given: &Given,
-        (changes, any): (&Changes, Any<'_>),
+        changes: &Changes,
+        any: Any<'_>,
         evidence: &Evidence<'_>,
         headline: &mut Headline,
     ) -> Result<Outcome, PlanError> {

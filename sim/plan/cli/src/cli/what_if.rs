@@ -224,8 +224,8 @@ pub(super) fn run(arguments: &WhatIf, session: &Session<'_>) -> Done {
         }
         None => headline.next = vec![lose_more(arguments, losses.as_ref(), session)],
     }
-    let asked = (&arguments.changes()?, arguments.any());
-    let outcome = Outcome::of(&given, asked, &evidence, &mut headline)?;
+    let changes = arguments.changes()?;
+    let outcome = Outcome::of(&given, &changes, arguments.any(), &evidence, &mut headline)?;
     let survives = outcome.verdict != Verdict::DoesNotSurvive;
     let json = || {
         vec![json!({

@@ -271,7 +271,8 @@ fn what_is_given_up_and_moved_is_no_less_than_it_was() {
         let found = defragment(
             &snapshot,
             &terms(&snapshot),
-            (&measure, goal),
+            &measure,
+            goal,
             limits,
             &Budget::default(),
         );

@@ -169,7 +169,8 @@ impl Defragmented {
 pub fn defragment(
     snapshot: &Snapshot,
     terms: &Terms,
-    (measure, goal): (&Measure, Goal),
+    measure: &Measure,
+    goal: Goal,
     limits: Limits,
     budget: &Budget,
 ) -> Defragmented {

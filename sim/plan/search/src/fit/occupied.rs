@@ -40,7 +40,7 @@ pub struct Occupied {
 pub struct Shortfall {
     /// How many machines have too little of the resource.
     pub machines: usize,
-    /// On how many of the machines with too little of the resource nothing else is in the way.
+    /// On how many of the machines with too little of the resource nothing else blocks the task.
     pub alone: usize,
     /// The smallest amount of the resource that a machine lacks.
     pub least: i64,

@@ -67,8 +67,14 @@ fn place(
         .zip(kinds)
         .flat_map(|(all, kind)| repeat_n(kind, all.len()));
     let kinds = Vec::from_iter(kinds);
-    let cluster = (snapshot.free(), rules.clone());
-    let start = Placer::ruled(cluster, &demands, (measure, policy, seed));
+    let start = Placer::ruled(
+        snapshot.free(),
+        rules.clone(),
+        &demands,
+        measure,
+        policy,
+        seed,
+    );
     let order = order.order(tasks, &snapshot.constraints);
     let mut found = None;
     let tries = if together { 1 } else { ORDERS_MAX };
@@ -89,7 +95,7 @@ fn place(
         let steps = placer.steps() + 40 * (tasks.len() + placer.free().len()) as u64;
         budget.spend(steps).then_some(())?;
         if together {
-            place_all(&mut placer, &mut pieces, (0, STALL_LIMIT), budget);
+            place_all(&mut placer, &mut pieces, 0, STALL_LIMIT, budget);
         }
         found = pieces.iter().map(|piece| piece.at).collect();
         found.is_none().then_some(failed)

@@ -168,8 +168,14 @@ impl<'a> Trial<'a> {
         let mut cluster = self.cluster.borrow_mut();
         cluster.machines.truncate(question.snapshot.machines.len());
         cluster.machines.extend(site.machines(question));
-        let by = (question.measure, self.how.policy, question.seed);
-        Placer::ruled((cluster.free(), cluster.rules()), &self.demands, by)
+        Placer::ruled(
+            cluster.free(),
+            cluster.rules(),
+            &self.demands,
+            question.measure,
+            self.how.policy,
+            question.seed,
+        )
     }
 
     /// Charges the work of a placer. Its result is used even if that exhausts the budget.
@@ -213,8 +219,13 @@ impl<'a> Trial<'a> {
         }
         self.spend(&placer);
         if stall_limit > 0 {
-            let terms = (self.how.moves, stall_limit);
-            place_all(&mut placer, &mut pieces, terms, self.question.budget);
+            place_all(
+                &mut placer,
+                &mut pieces,
+                self.how.moves,
+                stall_limit,
+                self.question.budget,
+            );
         }
         if let Some(first) = pieces.iter().find(|piece| piece.at.is_none()) {
             let helps = spare

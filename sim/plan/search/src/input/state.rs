@@ -112,8 +112,8 @@ impl<'a> Pages<'a> {
         for (place, (agent, tasks)) in agents.iter().zip(tasks).enumerate() {
             let unnamed = unnamed(agent, &tasks);
             with_unnamed.extend(unnamed.as_ref().map(|_| &agent.hostname.0));
-            let tasks = (tasks, unnamed.filter(|_| has_tasks));
-            let (machine, running) = cut_out(agent, tasks, place, &mut models)?;
+            let unnamed = if has_tasks { unnamed } else { None };
+            let (machine, running) = cut_out(agent, tasks, unnamed, place, &mut models)?;
             snapshot.machines.push(machine);
             snapshot.running.extend(running);
         }
@@ -274,7 +274,8 @@ fn down(exact: &Amounts) -> Amounts {
 /// Converts an agent to a machine and its running tasks.
 fn cut_out(
     agent: &Agent<'_>,
-    (mut tasks, unnamed): (Vec<Task>, Option<Task>),
+    mut tasks: Vec<Task>,
+    unnamed: Option<Task>,
     place: usize,
     models: &mut ModelNames,
 ) -> Result<(Machine, Vec<Running>), PlanError> {

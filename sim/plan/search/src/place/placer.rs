@@ -64,14 +64,17 @@ impl<'a> Placer<'a> {
         let roles = Roles::default();
         let rules = Rules::new(free.iter().map(|_| &any), &roles, &BTreeMap::new());
         let demands: Vec<Demand> = shapes.iter().copied().map(Demand::from).collect();
-        Placer::ruled((free, rules), &demands, (measure, policy, seed))
+        Placer::ruled(free, rules, &demands, measure, policy, seed)
     }
 
     /// Like [`Placer::new`], with rules that count the running tasks, and the demand of each shape.
     pub(crate) fn ruled(
-        (free, rules): (Vec<Free>, Rules),
+        free: Vec<Free>,
+        rules: Rules,
         demands: &[Demand],
-        (measure, policy, seed): (&'a Measure, Policy, u64),
+        measure: &'a Measure,
+        policy: Policy,
+        seed: u64,
     ) -> Placer<'a> {
         let fragments: Vec<i64> = free.iter().map(|free| measure.of(free)).collect();
         Placer {
@@ -105,7 +108,7 @@ impl<'a> Placer<'a> {
         let some = machines.iter().map(|place| &workload.machines[*place]);
         let rules = Rules::new(some, &workload.roles, &workload.constraints);
         let free = workload.free(machines);
-        Placer::ruled((free, rules), &workload.demands, (measure, policy, seed))
+        Placer::ruled(free, rules, &workload.demands, measure, policy, seed)
     }
 
     /// The free resources of each machine, in order.

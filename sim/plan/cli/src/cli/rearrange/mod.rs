@@ -285,9 +285,15 @@ impl MoveRequest<'_> {
             }
             None => (Goal::Machines, ("machines", "machines")),
         };
-        let by = (&self.measure, goal);
         Ok(Reached {
-            found: defragment(self.snapshot, &self.terms, by, limits, budget),
+            found: defragment(
+                self.snapshot,
+                &self.terms,
+                &self.measure,
+                goal,
+                limits,
+                budget,
+            ),
             goal,
             names,
             verdict: None,

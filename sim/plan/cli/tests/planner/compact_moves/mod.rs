@@ -144,7 +144,8 @@ fn freed(snapshot: &Snapshot, measure: &Measure, goal: Goal, limits: (usize, f64
     defragment(
         snapshot,
         &free_terms(snapshot),
-        (measure, goal),
+        measure,
+        goal,
         limits,
         &Budget::default(),
     )
@@ -316,7 +317,8 @@ fn an_application_is_not_taken_for_a_daemon_after_the_moves() {
     let found = defragment(
         &snapshot,
         &terms,
-        (&measure, Goal::Machines),
+        &measure,
+        Goal::Machines,
         limits,
         &Budget::default(),
     );

@@ -122,7 +122,7 @@ proptest! {
     ) {
         let terms = terms(&snapshot, exempt, CostBy::Memory);
         let limits = Limits { moves: limits.0, min_benefit: limits.1 / 1000.0 };
-        let found = defragment(&snapshot, &terms, (&measure, goal), limits, &Budget::default());
+        let found = defragment(&snapshot, &terms, &measure, goal, limits, &Budget::default());
         let moves: Vec<Move> = found.moves().copied().collect();
         prop_assert!(moves.len() <= limits.moves);
         prop_assert!(heeds(&moves, &terms));
@@ -149,7 +149,7 @@ proptest! {
     fn one_move_is_the_best_there_is((snapshot, measure) in a_snapshot(), goal in a_goal()) {
         let terms = free_terms(&snapshot);
         let limits = Limits { moves: 1, min_benefit: 0.0 };
-        let found = defragment(&snapshot, &terms, (&measure, goal), limits, &Budget::default());
+        let found = defragment(&snapshot, &terms, &measure, goal, limits, &Budget::default());
         let before = worth(&snapshot, &terms, &measure, goal);
         let mut best = 0;
         let tasks = snapshot.running.iter().enumerate();

@@ -48,7 +48,8 @@ impl Piece {
 pub fn place_all(
     placer: &mut Placer<'_>,
     pieces: &mut [Piece],
-    (moves, stall_limit): (usize, usize),
+    moves: usize,
+    stall_limit: usize,
     budget: &Budget,
 ) -> bool {
     let without = (0..pieces.len()).filter(|piece| pieces[*piece].at.is_none());
