@@ -80,7 +80,7 @@ impl Run<'_> {
             *self
                 .outcome
                 .kills
-                .entry(String::from("keeper"))
+                .entry(String::from("watchdog"))
                 .or_default() += usize::from(killed);
         }
         if due(self.turns[1], AGENT_EVERY) && !self.is_agent_away {
