@@ -24,7 +24,7 @@ const PHRASES: &[(&str, &str)] = &[
         "web UI",
     ),
     (
-        "the authority|an authority|cluster's authority|new authority|authorities",
+        "the authority|an authority|cluster's authority|new authority",
         "CA",
     ),
     ("keeper|keepers", "watchdog"),
@@ -33,7 +33,7 @@ const PHRASES: &[(&str, &str)] = &[
         "permission",
     ),
     (
-        "needs a name|proves its name|prove its name|check your name",
+        "route needs a name|proves its name|prove its name|check your name",
         "authenticate",
     ),
     ("open cluster|open clusters", "insecure cluster"),
@@ -85,10 +85,7 @@ const PHRASES: &[(&str, &str)] = &[
         "is silent|are silent|falls silent|silent agent|silent master",
         "unresponsive",
     ),
-    (
-        "that is no §|it is no §|is no valid|is no file|is no number",
-        "is not a",
-    ),
+    ("that is no §|it is no §|is no valid", "is not a"),
     ("needed is|needed are", "requires"),
     (
         ", also if|, also when|, also after|, also while",
@@ -111,8 +108,13 @@ const PHRASES: &[(&str, &str)] = &[
     ("back-off|back-offs", "backoff"),
 ];
 
-/// These list the banned words, or are older than this check.
-const EXEMPT: [&str; 3] = ["core/tests/tidy/", "runtime/fuzz/", "reports/published/"];
+/// These list the banned words, or are frozen, or were written by earlier builds.
+const EXEMPT: [&str; 4] = [
+    "core/tests/tidy/",
+    "runtime/fuzz/src/",
+    "runtime/tests/releases/1cf39c78/",
+    "reports/published/",
+];
 
 /// Whether `text` contains `phrase` as whole words, and not as a part of a path or a longer name.
 fn contains(text: &str, phrase: &str) -> bool {

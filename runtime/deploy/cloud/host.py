@@ -130,7 +130,7 @@ def enter(own: str) -> None:
         if not may_found(store):
             sys.exit(
                 f"waiting for another master: {STORE}founded shows that the cluster exists. If all "
-                "masters are lost, restore a backup, or delete that entry to begin a new cluster"
+                "masters are lost, restore a backup, or delete that entry to create a new cluster"
             )
         run("tepui", "init", "--ip", own, "--no_start")
         return

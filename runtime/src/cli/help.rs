@@ -44,7 +44,8 @@ pub(super) const ALL_GROUPS: [(&str, &str); 9] = [
     ),
     (
         "Security",
-        "login whoami secret principal token who-can audit hosts authority security", // words: allow
+        "login whoami secret principal token who-can audit hosts \
+         authority security", // words: allow
     ),
     ("Plan and rehearse", "rehearse plan sim"),
     ("Your terminal", "context completion schema man"),

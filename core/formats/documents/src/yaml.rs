@@ -1,8 +1,8 @@
 //! Reads definitions from YAML.
 //!
-//! The type of its key decides what an unquoted value means. So `1.10`, `0755` and `no` stay strings
-//! in variables, labels and arguments. Serde cannot do that for a value that may also be an object,
-//! so this module reads the parser's events.
+//! The type of its key decides what an unquoted value means. So `1.10`, `0755` and `no` stay
+//! strings in variables, labels and arguments. Serde cannot do that for a value that may also be an
+//! object, so this module reads the parser's events.
 
 use crate::keys::{Kind, Type};
 use crate::{SyntaxError, start};

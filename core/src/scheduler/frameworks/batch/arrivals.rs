@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 /// How many jobs a list may contain.
 const LIST_MAX: usize = 1_000_000;
-/// The maximum number of rounds in the loops of [`exponential`]. The chance that more are needed is
+/// The maximum number of rounds in the loops of [`exponential`]. The chance of needing more is
 /// below one in 2^64.
 const ROUNDS_MAX: u32 = 64;
 
