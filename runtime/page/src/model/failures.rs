@@ -40,12 +40,12 @@ pub struct Failing<'a> {
 impl Failures {
     /// Counts the task if it failed.
     pub(super) fn add(&mut self, task: &Task) {
-        let is_cured = task.state == TaskState::Finished && job_of(&task.id).is_some();
-        if task.state.family() != Family::Bad && !is_cured {
+        let has_job_succeeded = task.state == TaskState::Finished && job_of(&task.id).is_some();
+        if task.state.family() != Family::Bad && !has_job_succeeded {
             return;
         }
         let key = (task.framework_id.clone(), Box::from(task.app()));
-        if is_cured {
+        if has_job_succeeded {
             // A job that has succeeded since then needs no operator.
             if let Some(recent) = self.0.get_mut(&key) {
                 recent.at.retain(|at| *at > task.changed_at);
