@@ -71,6 +71,7 @@ pub enum Reclaim {
 }
 
 impl Default for Config {
+    /// Returns the settings that apply without any flags.
     fn default() -> Config {
         Config {
             role: Role::any(),

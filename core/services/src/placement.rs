@@ -107,7 +107,8 @@ pub fn needs_by_default(app: &Arc<App>) -> Needs {
 }
 
 impl UpgradeLimits {
-    /// The limits for `wanted` instances.
+    /// Computes how many tasks must stay ready, and how many may exist, during a rolling update of
+    /// `app` with `wanted` instances.
     #[must_use]
     pub fn of(app: &App, wanted: usize) -> UpgradeLimits {
         let mut limits = UpgradeLimits {

@@ -41,8 +41,9 @@ impl Problem {
         self
     }
 
-    /// For a request with several apps, returns the index of the app, and the problem with its path
-    /// relative to that app.
+    /// Splits a problem whose path starts with a list index, such as `/(2)/cpus` from a request
+    /// with several apps. Returns the index of the app, and the problem with its path relative to
+    /// that app. Returns `None` for any other path.
     #[must_use]
     pub fn in_list(&self) -> Option<(usize, Problem)> {
         let (index, path) = self.path.strip_prefix("/(")?.split_once(')')?;

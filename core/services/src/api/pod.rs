@@ -31,6 +31,7 @@ impl Task {
     #[must_use]
     pub fn instance_of(task_id: &TaskId) -> TaskId {
         let text = task_id.as_str();
+        // The ids of ordinary tasks can contain `_` too, but only before the dot.
         let instance = text
             .rsplit_once('_')
             .filter(|(_, name)| !name.contains('.'));
@@ -43,7 +44,8 @@ impl Task {
         TaskId::new(&format!("{}.{}_{name}", pod.flat(), UpdateId([0; 16]))).is_ok()
     }
 
-    /// Returns the definition and the Mesos task id of each of [`Task::containers`].
+    /// For a pod instance, returns the definition and the Mesos task id of each container, in the
+    /// order of [`Task::containers`]. Empty for the task of an ordinary app.
     pub fn members(&self) -> impl Iterator<Item = (&PodContainer, TaskId)> {
         let containers = self
             .definition

@@ -279,6 +279,7 @@ impl Change {
 }
 
 impl GroupUpdate {
+    /// Calls `act` with each app and pod in this group and in all its subgroups.
     fn each_app(&mut self, act: &mut dyn FnMut(&mut App)) {
         let members = self.apps.iter_mut().chain(&mut self.pods);
         members.flatten().for_each(&mut *act);

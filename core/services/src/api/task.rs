@@ -168,6 +168,7 @@ impl Task {
         let ports = &self.definition.app.ports;
         match *Port::assigned(ports, &self.host_ports).get(index)? {
             Some(port) => Some((&self.agent.hostname, port)),
+            // The port has no host port, so it is only reachable at the task's own address.
             None => {
                 // The addresses are in the order of the networks, assuming one address for each
                 // network.

@@ -45,6 +45,8 @@ impl Serialize for Value {
 }
 
 impl<'de> Deserialize<'de> for Value {
+    /// Reads what `serialize` wrote. A definition that could not be decoded then becomes empty
+    /// bytes, which cannot be decoded either.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Value, D::Error> {
         let definition = Option::deserialize(deserializer)?;
         Ok(definition.map_or_else(|| Value::Encoded(Arc::default()), Value::Decoded))

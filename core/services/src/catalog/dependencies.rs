@@ -21,14 +21,18 @@ struct Graph<'a> {
     ranks: BTreeMap<&'a PathId, Option<u32>>,
 }
 
+/// One level of the depth-first search in [`Graph::rank`].
 struct Visit<'a> {
     path: &'a PathId,
+    /// The direct dependencies of `path` that have yet to be ranked.
     unvisited: Vec<&'a PathId>,
+    /// The highest rank among its dependencies so far.
     highest: u32,
 }
 
 /// Returns the rank of each app in the proposal, which is higher than the ranks of its
-/// dependencies. Fails if there is a cycle.
+/// dependencies. A deployment handles the apps in the order of their ranks. Fails if there is a
+/// cycle.
 pub(super) fn ranks(catalog: &Catalog, proposal: &Proposal) -> Result<Vec<u32>, Error> {
     let apps = proposal.apps.iter();
     let changed = apps.map(|app| (app.id.clone(), app.after.as_ref().map(|after| &*after.app)));
@@ -55,10 +59,12 @@ impl<'a> Graph<'a> {
         self.changed.get(id).copied().unwrap_or_else(stored)
     }
 
-    /// Returns what `path` directly depends on: for an app, its own and inherited dependencies, and
-    /// for a group, all apps in it.
+    /// Returns what `path` directly depends on, with the proposed change applied. An app depends on
+    /// its own dependencies and on those of its enclosing groups. A group depends on all apps in
+    /// it.
     fn edges(&self, path: &PathId) -> Vec<&'a PathId> {
         let Some(app) = self.app(path) else {
+            // `path` is not an app, so treat it as a group.
             let stored = self
                 .catalog
                 .apps(path)
@@ -75,9 +81,13 @@ impl<'a> Graph<'a> {
         app.dependencies.iter().chain(inherited).collect()
     }
 
-    /// Returns the number of apps in the longest dependency chain from `start`, or an error for a
-    /// cycle. Uses an explicit stack, because a chain may have thousands of apps.
+    /// Returns the rank of `start`: the number of apps in its longest chain of dependencies,
+    /// including itself. A deployment handles lower ranks first. Fails if there is a cycle.
+    ///
+    /// This is a depth-first search that caches its results in `self.ranks`. It uses an explicit
+    /// stack, because a chain may have thousands of apps.
     fn rank(&mut self, start: &'a PathId) -> Result<u32, Error> {
+        // An artificial visit whose only dependency is `start`. It collects the result.
         let mut outermost = Visit {
             path: start,
             unvisited: vec![start],
@@ -87,6 +97,7 @@ impl<'a> Graph<'a> {
         loop {
             let top = stack.last_mut().unwrap_or(&mut outermost);
             let Some(path) = top.unvisited.pop() else {
+                // All dependencies of the top visit are ranked, so finish it.
                 let Some(done) = stack.pop() else {
                     return Ok(outermost.highest);
                 };
@@ -103,7 +114,9 @@ impl<'a> Graph<'a> {
                 continue;
             };
             match self.ranks.get(path) {
+                // The path was ranked earlier.
                 Some(Some(rank)) => top.highest = top.highest.max(*rank),
+                // The path is still being visited, so it depends on itself.
                 Some(None) => return Err(cycle(&stack, path)),
                 None => {
                     self.ranks.insert(path, None);

@@ -53,6 +53,8 @@ pub(super) struct Wanted {
 }
 
 impl<'a> Draft<'a> {
+    /// Starts an empty set of changes on top of `catalog`, which will get `version`. `granted`
+    /// returns the actual size of an app's volume, so that validation can reject shrinking it.
     pub fn new(
         catalog: &'a Catalog,
         config: &'a Config,
@@ -75,8 +77,9 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Returns the app of an earlier version, for reverting to it. Records its assigned ports for
-    /// [`Self::put`].
+    /// Returns the app of an `earlier` version, for reverting to it. Service ports that it cannot
+    /// get back are reset to 0. Also records which of its ports the scheduler had assigned, so that
+    /// [`Self::put`] does not treat them as chosen by the user.
     fn recall(&mut self, earlier: &Definition) -> App {
         let id = &earlier.app.id;
         self.reclaimed
@@ -109,14 +112,16 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Normalises and validates an app, and adds it to the draft. Problems are collected under the
-    /// JSON path `place`.
+    /// Normalises and validates an app, and adds it to the draft as created or updated. Problems
+    /// are collected under the JSON path `place`. `restarted_at` overrides the version of the app's
+    /// last restart, before which all tasks count as outdated.
     fn put(&mut self, mut app: App, restarted_at: Option<Version>, place: &str) {
         app.normalise();
         self.choose_role(&mut app, place);
         let role = app.group_role().unwrap_or(&self.config.role).clone();
         self.replace_foreign_roles(&mut app, &role);
         let before = self.catalog.app(&app.id).map(|before| &*before.app);
+        // Compiling regular expressions blocks the leader, so limit their total in one request.
         let stored = before.map_or(&[][..], |before| &before.constraints);
         let new = app
             .constraints
@@ -253,12 +258,13 @@ impl<'a> Draft<'a> {
 
     pub fn delete_group(&mut self, id: &PathId) -> Result<(), Error> {
         self.existing_group(id)?;
-        self.clear(id);
+        self.remove_group(id);
         Ok(())
     }
 
-    /// Removes a group and its members, except those that are already in the draft.
-    fn clear(&mut self, id: &PathId) {
+    /// Marks a group and all apps and groups below it for removal, except those that the draft
+    /// already changes.
+    fn remove_group(&mut self, id: &PathId) {
         for (app, _) in id.within(&self.catalog.apps) {
             self.apps.entry(app.clone()).or_insert(None);
         }
@@ -273,11 +279,14 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Adds a group's update to the draft. Fails if the group's existence contradicts `mode`.
+    /// Adds the creation or update of a group to the draft, with all its members. With
+    /// `Mode::Create`, fails if a group or an app has that id. With `Mode::Update`, fails if the
+    /// group does not exist.
     pub fn change_group(&mut self, group: &GroupUpdate, mode: Mode) -> Result<(), Error> {
         let id = &group.id;
-        // The root always exists, so it counts as new while it is empty.
-        let is_new_root = id.is_root() && self.catalog.apps.len() + self.catalog.groups.len() == 1;
+        // The root group always exists, but may be "created" while it is the catalog's only entry.
+        let has_only_root = self.catalog.apps.len() + self.catalog.groups.len() == 1;
+        let is_new_root = id.is_root() && has_only_root;
         match mode {
             Mode::Create if self.catalog.has_group(id) && !is_new_root => {
                 return Err(Error::GroupExists(id.clone()));
@@ -288,6 +297,7 @@ impl<'a> Draft<'a> {
             Mode::Update => self.existing_group(id)?,
             _ => {}
         }
+        // The group is the whole request, so the JSON paths of its problems have no prefix.
         self.put_group(group, "");
         Ok(())
     }
@@ -301,6 +311,7 @@ impl<'a> Draft<'a> {
             let message = "must not contain the reserved keyword versions: rename that group";
             self.report(Problem::new("/id", message), place);
         }
+        // An update without dependencies keeps the stored ones.
         let before = self.catalog.groups.get(id).map(|info| &info.dependencies);
         let dependencies: BTreeSet<PathId> = group
             .dependencies
@@ -323,14 +334,14 @@ impl<'a> Draft<'a> {
         for (key, list) in [("apps", &group.apps), ("pods", &group.pods)] {
             for (index, app) in list.iter().flatten().enumerate() {
                 let place = format!("{place}/{key}({index})");
-                if self.is_member(id, &app.id, &place) {
+                if self.require_member(id, &app.id, &place) {
                     self.put(app.clone(), None, &place);
                 }
             }
         }
         for (index, inner) in group.groups.iter().flatten().enumerate() {
             let place = format!("{place}/groups({index})");
-            if self.is_member(id, &inner.id, &place) {
+            if self.require_member(id, &inner.id, &place) {
                 self.put_group(inner, &place);
             }
         }
@@ -338,7 +349,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Whether `id` lies below `group`. Reports a problem if it does not.
-    fn is_member(&mut self, group: &PathId, id: &PathId, place: &str) -> bool {
+    fn require_member(&mut self, group: &PathId, id: &PathId, place: &str) -> bool {
         let is_member = group != id && group.contains(id);
         if !is_member {
             let message = format!("Identifier {id} is not child of {group}. Use a relative path.");
@@ -347,8 +358,8 @@ impl<'a> Draft<'a> {
         is_member
     }
 
-    /// Removes the direct members of a group that its update omits. A list that is `None` removes
-    /// nothing.
+    /// Marks for removal the direct members of a group that its update omits. An update's lists of
+    /// apps, pods and subgroups are complete, but a list that is `None` removes nothing.
     fn remove_unlisted(&mut self, group: &GroupUpdate) {
         let id = &group.id;
         let is_child = |other: &PathId| other.ancestors().next() == Some(id.as_str());
@@ -356,6 +367,7 @@ impl<'a> Draft<'a> {
             let is_pod = stored.definition.app.pod.is_some();
             let list = if is_pod { &group.pods } else { &group.apps };
             if list.is_some() {
+                // A listed app is already in the draft, and stays as it is.
                 self.apps.entry(app.clone()).or_insert(None);
             }
         }
@@ -363,7 +375,7 @@ impl<'a> Draft<'a> {
         let listed: BTreeSet<&PathId> = listed.iter().map(|inner| &inner.id).collect();
         for (inner, _) in id.within(&self.catalog.groups) {
             if is_child(inner) && !listed.contains(inner) {
-                self.clear(inner);
+                self.remove_group(inner);
             }
         }
     }
@@ -376,8 +388,9 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    /// Restores the state from before a deployment. `groups` and `enforced` contain the previous
-    /// dependencies and `enforceRole` values of the groups that it changed.
+    /// Adds the changes that roll a deployment back: each of `apps` returns to its `before`
+    /// version, or is removed if it had none. `groups` and `enforced` contain the previous
+    /// dependencies and `enforceRole` values of the groups that the deployment changed.
     pub fn undo(
         &mut self,
         apps: &[AppDifference],

@@ -17,13 +17,16 @@ impl Catalog {
         self.groups.len()
     }
 
-    /// The versions at which the group changed, as far as they are kept. Newest first.
+    /// Returns the versions at which the group changed, newest first, as far as they are kept. They
+    /// come from the revisions, each of which stores what one change replaced. Returns `None` if
+    /// the group does not exist.
     pub fn group_versions(&self, id: &PathId) -> Option<Vec<Version>> {
         let mut versions = vec![self.groups.get(id)?.version];
         for revision in self.revisions.iter().rev() {
             let found = revision.groups.binary_search_by(|(group, _)| group.cmp(id));
             let Ok(index) = found else { continue };
-            // The root has version 0 before the first change.
+            // Stop at the change that created the group. The root has version 0 before the first
+            // change, which is not a real version either.
             match &revision.groups[index].1 {
                 Some(before) if before.version != Version::default() => {
                     versions.push(before.version);
@@ -47,6 +50,8 @@ impl Catalog {
         let mut infos: BTreeMap<&PathId, &GroupInfo> = id.within(&self.groups).collect();
         let current = self.apps(id).map(|app| (&app.app.id, Arc::clone(app)));
         let mut apps: BTreeMap<_, _> = current.collect();
+        // For each app that has changed since, its version at that time; `None` if it did not
+        // exist.
         let mut undone = BTreeMap::new();
         let later = self.revisions.iter().rev();
         for revision in later.take_while(|revision| revision.version > version) {
@@ -82,6 +87,7 @@ impl Catalog {
     }
 }
 
+/// Builds a group from its stored settings, without members. The caller adds those.
 fn empty_group(id: &PathId, info: &GroupInfo) -> Group {
     Group {
         id: id.clone(),

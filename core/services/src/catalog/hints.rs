@@ -14,8 +14,9 @@ use tepui_workload::VolumeSource;
 const HINTS_MAX: usize = 100;
 
 impl Draft<'_> {
-    /// Replaces `acceptedResourceRoles` by `*` if the scheduler can use none of them, because the
-    /// app could never start. Marathon 1.9 does the same.
+    /// Replaces the app's `acceptedResourceRoles` by `*` if a task in `role` can use none of them,
+    /// because the app could never start, and adds a warning for the user. Marathon 1.9 does the
+    /// same.
     pub(super) fn replace_foreign_roles(&mut self, app: &mut App, role: &Role) {
         let is_foreign = |accepted: &Role| !accepted.is_any() && !accepted.covers(role);
         let Some(first) = app.accepted_roles.first() else {
@@ -32,7 +33,8 @@ impl Draft<'_> {
         }
     }
 
-    /// Returns all hints for the draft, up to [`HINTS_MAX`].
+    /// Returns the hints for the draft, up to [`HINTS_MAX`]: warnings about things in the request
+    /// that are valid, but probably unintended.
     pub(super) fn take_hints(&mut self) -> Vec<Hint> {
         let hints = core::mem::take(&mut self.hints)
             .into_iter()
@@ -127,8 +129,9 @@ fn shared_port(app: &PathId, owner: &PathId, port: u16) -> Hint {
     }
 }
 
-/// Returns a hint for each relative `hostPath` that does not refer to one of the app's persistent
-/// volumes, if it has any.
+/// Returns a warning for each relative `hostPath` of an app with persistent volumes that does not
+/// start with the name of one of them. Such a path is in the task's sandbox, so its data is lost
+/// with each task.
 fn mounts_beside_volumes(app: &App) -> Vec<String> {
     let persistent = app.persistent_volumes();
     if persistent.is_empty() || app.pod.is_some() {

@@ -120,7 +120,8 @@ impl Catalog {
         Ok(catalog)
     }
 
-    /// See [`crate::Services::entries`].
+    /// Writes the entries of all apps, groups and definitions. [`crate::Services::entries`] uses
+    /// this to regenerate the stored entries.
     pub fn store_all(&self, writes: &mut Writes) {
         for (id, listed) in &self.apps {
             writes.put(key(APP, id), wire::encode(&listed.versions));

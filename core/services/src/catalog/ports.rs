@@ -46,14 +46,15 @@ impl ServicePorts {
         }
     }
 
-    /// Returns the app of an `earlier` version, for reverting to it. An assigned service port is
-    /// reset to 0 if another app now has it, or if the `current` version was assigned a different
-    /// port at that index.
+    /// Returns the app of an `earlier` version, for reverting to it, with the service ports that it
+    /// can still have. A port that the scheduler had assigned is reset to 0, so that it is assigned
+    /// again, if another app now has it, or if the `current` version was assigned a different port
+    /// at that index.
     pub fn reclaim(&self, earlier: &Definition, current: Option<&Definition>) -> App {
         let current_ports: Vec<u16> =
             current.map_or_else(Vec::new, |c| c.app.service_ports().collect());
         let previous: Vec<u16> = earlier.app.service_ports().collect();
-        let is_successor = |port: &u16| {
+        let is_newly_assigned = |port: &u16| {
             current.is_some_and(|definition| definition.assigned_ports.contains(port))
                 && !previous.contains(port)
         };
@@ -61,7 +62,7 @@ impl ServicePorts {
         for (index, port) in app.ports.iter_mut().enumerate() {
             let number = port.service_port;
             let is_lost = self.used.contains_key(&number)
-                || current_ports.get(index).is_some_and(is_successor);
+                || current_ports.get(index).is_some_and(is_newly_assigned);
             if is_lost
                 && earlier.assigned_ports.contains(&number)
                 && !current_ports.contains(&number)

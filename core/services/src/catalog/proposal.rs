@@ -47,7 +47,10 @@ impl Proposal {
 }
 
 impl Draft<'_> {
-    /// Validates the draft as a whole, and computes its differences from the catalog.
+    /// Validates the draft as a whole, and turns it into a proposal: only the apps and groups that
+    /// differ from the catalog, with the order in which to deploy them. Fails if the request has
+    /// problems, is too large to store, or creates a dependency cycle. Changes nothing in the
+    /// catalog.
     pub fn propose(mut self) -> Result<Proposal, Error> {
         self.add_parents();
         self.check_collisions();
@@ -180,12 +183,14 @@ fn drafted_ids<V>(map: &BTreeMap<PathId, Option<V>>) -> impl Iterator<Item = &Pa
     drafted_ids.map(|(id, _)| id)
 }
 
-/// Builds the next definition of each app in a draft, and returns the apps that change.
+/// Builds the next definition of each app in a draft, and returns the apps that change. New service
+/// ports are assigned here.
 fn differences(
     catalog: &Catalog,
     apps: BTreeMap<PathId, Option<Wanted>>,
     version: Version,
 ) -> Result<Vec<AppDifference>, Error> {
+    // Never assign a port that an app in this request names explicitly.
     let all = apps.values().flatten();
     let named: BTreeSet<u16> = all.flat_map(|wanted| wanted.app.service_ports()).collect();
     let mut free = catalog.ports.free().filter(|port| !named.contains(port));
@@ -204,8 +209,9 @@ fn differences(
     Ok(differences)
 }
 
-/// Builds the app's next definition and assigns its service ports. Returns `before` if nothing
-/// differs.
+/// Builds the definition that an app gets with the change `version`, and assigns its service ports
+/// from `free`. Its timestamps record whether the change replaces tasks, only scales, or does
+/// neither. Returns `before` itself if nothing differs.
 fn define(
     wanted: Wanted,
     before: Option<&Arc<Definition>>,

@@ -42,13 +42,16 @@ impl Draft<'_> {
                 let message = "can only be set for a top-level group";
                 self.report(Problem::new("/enforceRole", message), place);
             }
-            Some(enforces) => drop(self.enforced.insert(group.id.clone(), enforces)),
+            Some(enforces) => {
+                self.enforced.insert(group.id.clone(), enforces);
+            }
             None => {}
         }
     }
 
-    /// Gives an app the role of its top-level group if the group enforces that, and sets
-    /// [`App::has_group_role`].
+    /// Decides whether an app runs in the role of its top-level group, which has the group's name,
+    /// and sets [`App::has_group_role`]. The app does if it names that role, or if the group
+    /// enforces it. In the latter case, an app that names another role is reported as a problem.
     pub(super) fn choose_role(&mut self, app: &mut App, place: &str) {
         app.has_group_role = false;
         let Some(top) = top_of(&app.id) else { return };
@@ -70,7 +73,9 @@ impl Draft<'_> {
         app.has_group_role = app.role == Some(role);
     }
 
-    /// See [`Proposal::chooses_roles`].
+    /// Whether the proposal changes which groups enforce their role, or lets an app opt into its
+    /// group's role where that is not enforced. Roles have quotas and reservations, so the caller
+    /// needs a special permission for that.
     pub(super) fn chooses_roles(&self, proposal: &Proposal) -> bool {
         let changes_group = proposal.groups.iter().any(|(id, info)| {
             // A group that is removed can be created again, with the default.

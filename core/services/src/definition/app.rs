@@ -144,7 +144,8 @@ impl App {
         self.id == other.id || (own.is_some() && own == theirs)
     }
 
-    /// Returns the JSON names of this app's settings that the previous release cannot store.
+    /// Returns the JSON names of the settings that this app uses, and that the previous release of
+    /// Tepui cannot store. The API uses this to decide whether to reject a change.
     #[must_use]
     pub fn newest_settings(&self) -> Vec<&'static str> {
         let settings = [
@@ -243,8 +244,8 @@ impl App {
         container.map_or_else(Vec::new, Container::persistent_volumes)
     }
 
-    /// Whether both apps have the same volumes, ignoring the sizes of volumes on the root disk.
-    /// Only those can grow while the task runs.
+    /// Whether this app can run on the persistent volumes of `other`: both define the same volumes.
+    /// The sizes of volumes on the root disk are ignored, because those can grow.
     pub(crate) fn can_use_volumes_of(&self, other: &App) -> bool {
         let outline = |app: &App| {
             let mut volumes = app.persistent_volumes();

@@ -74,6 +74,7 @@ pub struct HealthCheck {
 }
 
 impl Default for HealthCheck {
+    /// Returns an HTTP check with Marathon's defaults.
     fn default() -> HealthCheck {
         HealthCheck {
             protocol: HealthProtocol::Http,
@@ -94,7 +95,9 @@ impl Default for HealthCheck {
 }
 
 impl HealthCheck {
-    /// Resets the fields that the protocol does not use, so that they cannot cause a restart.
+    /// Fills in the default path and port index, and resets the fields that the protocol does not
+    /// use, so that equivalent checks compare as equal and cause no restart. `ports` is the number
+    /// of the app's ports.
     pub(super) fn normalise(&mut self, ports: usize) {
         if self.protocol.has_path() {
             self.path.get_or_insert_with(|| "/".into());
@@ -143,6 +146,7 @@ pub struct ReadinessCheck {
 }
 
 impl Default for ReadinessCheck {
+    /// Returns a check with Marathon's defaults.
     fn default() -> ReadinessCheck {
         ReadinessCheck {
             name: "readinessCheck".into(),

@@ -140,7 +140,7 @@ impl PathId {
         self.parts().rev().collect::<Vec<_>>().join(".")
     }
 
-    /// The entries of `map` at this path and below it.
+    /// Returns the entries of `map` whose key is this path or lies below it, in order.
     pub(crate) fn within<'a, V>(
         &self,
         map: &'a BTreeMap<PathId, V>,

@@ -260,6 +260,7 @@ impl App {
         let health = pod
             .health_check_of(index)
             .and_then(|index| self.health_checks.get(index));
+        // The container's own variables and secrets override those of the pod.
         let mut env = self.env.clone();
         let mut secrets = self.secrets.clone();
         secrets
@@ -279,6 +280,7 @@ impl App {
                 PodVolumeSource::Secret(alias) => {
                     secrets.files.push((mount.path.clone(), alias.clone()));
                 }
+                // These volumes are directories of the executor, which the caller adds.
                 PodVolumeSource::Ephemeral | PodVolumeSource::Persistent => {}
             }
         }

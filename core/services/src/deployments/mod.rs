@@ -68,6 +68,8 @@ struct Record {
 }
 
 impl Record {
+    /// Builds the stored form of a deployment. It refers to app definitions only by version, and
+    /// has the groups' previous settings, which a rollback restores.
     fn of(plan: &Deployment, groups_before: GroupsBefore, enforced: EnforcedBefore) -> Record {
         let versions = |app: &AppDifference| {
             let before = app.before.as_ref().map(|before| before.version);
@@ -123,7 +125,8 @@ impl Running {
         definitions.map(|definition| (&definition.app.id, definition.version))
     }
 
-    /// Makes `step` the current step, and opens its actions.
+    /// Makes `step` the deployment's current step, and records the apps whose actions it must wait
+    /// for.
     fn enter(&mut self, step: usize) {
         self.step = step;
         // A `Start` action only creates the app, so it is finished immediately.
@@ -226,7 +229,8 @@ impl Deployments {
         );
     }
 
-    /// See [`crate::Services::entries`].
+    /// Writes the entries of all running deployments. [`crate::Services::entries`] uses this to
+    /// regenerate the stored entries.
     pub fn store_all(&self, writes: &mut Writes) {
         for (id, running) in &self.running {
             let groups = &running.groups_before;
@@ -290,7 +294,8 @@ impl Deployments {
         true
     }
 
-    /// Removes a deployment, and unlocks its apps.
+    /// Removes a deployment that has finished or was cancelled, with its stored entries, and
+    /// unlocks its apps. Returns it, or `None` if it is unknown.
     pub fn end(
         &mut self,
         id: &DeploymentId,

@@ -30,7 +30,8 @@ enum Owner {
     NotExported,
 }
 
-/// Determines from an entry's key and value what it belongs to.
+/// Determines from a stored entry's key and value which app, group or deployment it belongs to, so
+/// that an export can select the entries of some apps.
 ///
 /// # Errors
 /// For an unknown key, as from a later release, because an export without that entry could be
@@ -76,8 +77,8 @@ pub struct Selected {
     pub cut_off: BTreeSet<PathId>,
 }
 
-/// Selects the entries of the apps and groups that `keeps` accepts, and of their enclosing groups.
-/// A deployment is selected only if all its apps are.
+/// Selects the stored entries for an export: those of the apps and groups that `keeps` accepts, and
+/// of their enclosing groups. A deployment is selected only if all its apps are.
 ///
 /// # Errors
 /// If an entry is invalid or unknown.
@@ -117,6 +118,7 @@ pub fn select(entries: &Entries, keeps: &dyn Fn(&PathId) -> bool) -> Result<Sele
             selected.entries.insert(name, Arc::clone(value));
         }
     }
+    // These two entries cover all apps, so remove what they say about the other ones.
     if let Some(value) = selected.entries.get_mut(keys::ROLES) {
         let mut roles: BTreeMap<Role, bool> = wire::decode(value)?;
         roles.retain(|role, _| {
@@ -133,8 +135,10 @@ pub fn select(entries: &Entries, keeps: &dyn Fn(&PathId) -> bool) -> Result<Sele
     Ok(selected)
 }
 
-/// Replaces the program of each definition by a command such as `program 2`, and removes the
-/// messages of tasks, which can quote it. Versions with equal programs get equal commands.
+/// Removes everything that may contain secrets from the entries of an export. Drops unused
+/// definitions, replaces the program of each other one by a command such as `program 2`, and
+/// removes the messages of tasks, which can quote it. Versions of an app with equal programs get
+/// equal commands, so that changes which replace tasks stay visible.
 ///
 /// # Errors
 /// If the entries are invalid.
@@ -167,8 +171,9 @@ pub fn redact(entries: &mut Entries, config: &Config) -> Result<(), DecodeError>
     Ok(())
 }
 
-/// Completes entries that were generated from a description of a cluster: marks all tasks as ready,
-/// and gives autoscaled apps their numbers of instances from `scaled`.
+/// Completes entries that were generated from a description of a cluster, so that a simulation
+/// starts in a steady state: marks all tasks as ready, and gives autoscaled apps their numbers of
+/// instances from `scaled`.
 ///
 /// # Errors
 /// If an entry is invalid.

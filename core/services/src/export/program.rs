@@ -37,7 +37,8 @@ impl Program {
         *value = left;
     }
 
-    /// Removes a check's command and path, and leaves placeholders that keep the check valid.
+    /// Moves a check's command and path, which may contain secrets, out of the check and into this
+    /// program. Leaves placeholders that keep the check valid.
     fn take_of_check(&mut self, check: &mut HealthCheck) {
         self.take(&mut check.arguments);
         self.take(&mut check.command);
@@ -55,7 +56,7 @@ impl Program {
         }
     }
 
-    /// Removes the labels of networks and ports.
+    /// Moves the labels of networks and ports, which may contain secrets, into this program.
     fn take_labels(&mut self, network: &mut Network, ports: &mut [Port]) {
         if let Network::Named(networks) = network {
             for network in networks {
@@ -67,7 +68,8 @@ impl Program {
         }
     }
 
-    /// Removes a container's parameters, and replaces its image and host paths by placeholders.
+    /// Moves a container's image, parameters and host paths, which may contain secrets, into this
+    /// program. Leaves placeholders that keep the container valid.
     fn take_of_container(&mut self, container: &mut Container) {
         let Container {
             kind: _,
@@ -87,7 +89,8 @@ impl Program {
         }
     }
 
-    /// Removes or replaces the host paths of a pod, and everything that its containers run.
+    /// Moves the host paths of a pod and everything that its containers run, which may contain
+    /// secrets, into this program. Leaves placeholders where the pod needs a value.
     fn take_of_pod(&mut self, pod: &mut Pod) {
         for volume in &mut pod.volumes {
             if let PodVolumeSource::Host(path) = &mut volume.source {
@@ -135,8 +138,9 @@ impl Program {
 }
 
 impl App {
-    /// Removes commands, variables, images, URLs, paths of the host and most labels. The names of
-    /// secrets stay. The app is valid again after [`App::set_program`].
+    /// Removes what may contain secrets, for an export: commands, variables, images, URLs, paths of
+    /// the host and most labels. The names of secrets stay. Returns the removed values in a form
+    /// that can only be compared. The app is valid again after [`App::set_program`].
     pub fn take_program(&mut self) -> Program {
         self.normalise();
         let mut program = Program::default();

@@ -17,7 +17,9 @@ impl Services {
     }
 
     /// Lists everything that `change` would affect if it were the next request, so that the driver
-    /// can check the caller's permissions.
+    /// can check the caller's permissions. That is each changed app, with the specs of its new
+    /// tasks unless it is only scaled or removed, the apps of deployments that it would cancel, and
+    /// the choice of roles.
     ///
     /// # Errors
     /// If the change is invalid.

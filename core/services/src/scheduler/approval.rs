@@ -16,7 +16,8 @@ impl Services {
         self.deployments.is_restarting(id) || unapproved.is_some()
     }
 
-    /// Whether the app's deployment is replacing its tasks, or will in a later step.
+    /// Whether the app's deployment is replacing its tasks in a rolling update, or will do so in a
+    /// later step.
     fn is_upgrade_pending(&self, id: &PathId) -> bool {
         let Some(service) = self.services.get(id) else {
             return false;
@@ -52,8 +53,10 @@ impl Services {
         (before.app.instances > 0 || continues) && !after.app.same_tasks(&last_good.app)
     }
 
-    /// Records which apps of a deployment have an unapproved rolling update. Call this before the
-    /// deployment is cancelled or fails.
+    /// Records for each app of the deployment `id` whether its rolling update is still paused or
+    /// waits for a promotion. Call this before the deployment is cancelled or fails. The record
+    /// outlives the deployment, so that ending it does not roll out a version that no user
+    /// approved.
     pub(super) fn record_unapproved(&mut self, id: &DeploymentId, turn: &mut Turn<'_>) {
         let Some(running) = self.deployments.get(id) else {
             return;
@@ -70,11 +73,12 @@ impl Services {
         }
     }
 
-    /// Marks a rolling update as unapproved if the deployment `id`, which has just started, adds
-    /// canaries to it.
+    /// Marks an app's rolling update as unapproved if the deployment `id`, which has just started,
+    /// takes that update over without changing the tasks' configuration, and now requires an
+    /// approval. This happens if a user adds canaries to a rolling update in progress.
     ///
-    /// In that case the canaries' configuration is also the one from before the deployment. Without
-    /// the mark it would count as approved once a canary is ready, and a new leader would skip the
+    /// The canaries' configuration is then also the one from before the deployment. Without the
+    /// mark it would count as approved once a canary is ready, and a new leader would skip the
     /// promotion.
     pub(super) fn record_added_canaries(&mut self, id: &DeploymentId, turn: &mut Turn<'_>) {
         let Some(running) = self.deployments.get(id) else {
@@ -96,8 +100,9 @@ impl Services {
         }
     }
 
-    /// Returns the record to store if the rolling update of `app` is paused or awaits a promotion.
-    /// Returns `None` if it needs no approval.
+    /// Returns the record that the rolling update of `app` is not approved yet, with the last good
+    /// version, if the update is paused or awaits a promotion. Returns `None` if it needs no
+    /// approval.
     fn unapproved(
         &self,
         app: &AppDifference,
@@ -106,6 +111,7 @@ impl Services {
     ) -> Option<Unapproved> {
         let after = app.after.as_ref()?;
         let approved = self.fallback_version(app, rollout_state, now)?;
+        // A rollback needs no approval, and neither does a version with the approved tasks.
         if rollout_state.is_rollback || after.adopts(&approved) {
             return None;
         }

@@ -9,7 +9,8 @@ use crate::service::Service;
 use alloc::sync::Arc;
 
 impl Services {
-    /// Commits a change to the catalog, and starts its deployment. None of its apps may be locked.
+    /// Commits a validated change to the catalog, and starts its deployment `plan`. A plan without
+    /// steps succeeds at once. No other deployment may lock any of its apps.
     pub(super) fn deploy(
         &mut self,
         plan: &Arc<Deployment>,
@@ -24,7 +25,8 @@ impl Services {
             turn.emit(Event::DeploymentSucceeded(Arc::clone(plan)));
             return;
         }
-        // Record each new configuration as unproven. This also creates the services of new apps.
+        // Record each new configuration as unproven, which means that none of its tasks has been
+        // ready yet. This also creates the services of new apps.
         let afters = plan.apps.iter().filter_map(|app| app.after.as_ref());
         for after in afters.filter(|after| after.last_config_change_at == after.version) {
             let id = &after.app.id;
@@ -47,8 +49,9 @@ impl Services {
         }
     }
 
-    /// Starts the actions of the deployment's current step. Returns true if the step is already
-    /// finished, because it has nothing to wait for.
+    /// Starts the current step of a deployment, by activating the new version and the action in
+    /// each app of the step. Returns true if the step is already finished, because it has nothing
+    /// to wait for.
     fn begin_step(&mut self, id: &DeploymentId, turn: &mut Turn<'_>) -> bool {
         let Some(running) = self.deployments.get(id) else {
             return false;
@@ -57,6 +60,7 @@ impl Services {
         let step = running.step();
         let is_finished = running.open().len() == 0;
         turn.emit(Event::StepStarted(Arc::clone(&plan), step));
+        // A `Start` action only creates the app, which `deploy` has already done.
         for action in plan.steps[step]
             .iter()
             .filter(|a| a.kind != ActionKind::Start)
@@ -102,9 +106,10 @@ impl Services {
         }
     }
 
-    /// Stops a deployment without undoing it. Its apps keep their outdated tasks, and from now on
-    /// launch the new version if that was approved. Apps that `successor` takes over wait for their
-    /// step in that deployment instead.
+    /// Stops the deployment `id` without undoing it, and records in each of its apps why it ended.
+    /// The apps keep their outdated tasks, and from now on launch the new version if that was
+    /// approved. `successor` is the deployment that replaces this one, if any. The apps that it
+    /// takes over wait for their step in it instead.
     pub(super) fn cancel(
         &mut self,
         id: &DeploymentId,
@@ -124,6 +129,7 @@ impl Services {
             ),
             None => (Outcome::Cancelled, "The deployment was cancelled.".into()),
         };
+        // If the deployment is cancelled because it has failed, report the cause of that.
         let reason = self.failure.clone().unwrap_or(reason);
         let failed_deployment =
             failed_deployment(&running.plan, successor, outcome, reason.clone(), turn.now);
@@ -137,6 +143,7 @@ impl Services {
                     return service.hand_over();
                 }
                 service.end_action(cx);
+                // The app's step had not started, so activate its new version without an action.
                 if service.active() != app.after.as_ref() {
                     service.activate(app.after.clone(), None, cx);
                 }

@@ -38,8 +38,11 @@ impl Services {
                 self.shared.is_reconciled = false;
                 let end = turn.now.mono + RECONCILIATION_TIMEOUT;
                 self.shared.timers.set(Timer::Reconciliation, end);
+                // The subscription has only the scheduler's own role, so send the groups' roles
+                // again.
                 self.roles.announce();
                 self.forget_sent_deletions();
+                // Look for leftover reservations, if the scheduler's roles can have any.
                 if !self.shared.config.role.is_any() || self.roles.have_volumes() {
                     self.shared.sweep(turn.now);
                 }
@@ -96,8 +99,8 @@ impl Services {
         }
     }
 
-    /// Stops rolling updates from waiting to launch on a lost agent. The agent's tasks get their
-    /// own statuses.
+    /// Stops rolling updates of every-agent apps from waiting to launch a replacement on an agent
+    /// that was lost. The agent's tasks get their own statuses.
     fn on_agent_lost(&mut self, agent_id: &AgentId, turn: &mut Turn<'_>) {
         let waiting = self.deployments.iter().flat_map(Running::open);
         let is_vacant = |id: &&PathId| {
@@ -122,8 +125,8 @@ impl Services {
         }
     }
 
-    /// Routes a status to its app, or to the host probe that it answers. Kills unknown tasks that
-    /// are still running.
+    /// Routes a task status to the task's app. A status for a made-up task answers a query about an
+    /// agent's state. Any other task is unknown, and is killed if it is still running.
     fn on_status(&mut self, status: &TaskStatus, turn: &mut Turn<'_>) {
         let task_id = &status.task_id;
         let instance = Task::instance_of(task_id);
@@ -132,6 +135,7 @@ impl Services {
                 if instance == *task_id {
                     service.on_status(status, cx);
                 } else {
+                    // The status is for one container of a pod instance.
                     service.on_container_status(&instance, status, cx);
                 }
             });
@@ -141,6 +145,7 @@ impl Services {
         if Hosts::is_probe(task_id) {
             return self.on_host_answer(status, turn);
         }
+        // After a rescue of the masters, an unknown task may be on a volume that the backup lacks.
         self.extend_search(turn.now);
         if status.state.is_terminal() {
             turn.emit(api::Event::UnknownTaskEnded(task_id.clone(), status.state));
@@ -154,8 +159,9 @@ impl Services {
         }
     }
 
-    /// Handles announced maintenance. Accepts an inverse offer if all tasks can leave its agent,
-    /// and declines it otherwise.
+    /// Handles inverse offers, by which the master announces the maintenance of agents. Starts
+    /// moving an agent's tasks away if its maintenance is near. Accepts an inverse offer if all
+    /// tasks can leave its agent, and declines it otherwise.
     fn on_inverse_offers(&mut self, offers: &[Arc<InverseOffer>], turn: &mut Turn<'_>) {
         let mut accepted = Vec::new();
         let mut declined = Vec::new();
@@ -185,8 +191,8 @@ impl Services {
         }
     }
 
-    /// Marks the tasks on an agent to be moved, or unmarks them if `is_due` is false. Returns
-    /// whether all of them can leave the agent.
+    /// Marks the tasks on an agent to be moved away because its maintenance is near, or unmarks
+    /// them if `is_due` is false. Returns whether all of them can leave the agent without loss.
     fn evacuate(&mut self, agent_id: &AgentId, is_due: bool, turn: &mut Turn<'_>) -> bool {
         let tasks: Vec<TaskId> = self
             .shared
@@ -259,6 +265,8 @@ impl Services {
             }
             Timer::Balancer(name) => self.shared.expire_balancer(&name, turn.now, turn.step),
             Timer::Reconciliation => self.on_reconciled(),
+            // A sweep (a period of requesting offers to find leftover reservations) ends. The same
+            // timer starts the next one.
             Timer::Sweep if self.shared.is_sweeping => {
                 self.shared.is_sweeping = false;
                 self.forget_unused_hosts(turn);

@@ -15,7 +15,8 @@ use tepui_core::time::{Now, Time, Wall};
 use tepui_core::wire::{self, DecodeError};
 
 impl Services {
-    /// Restores the scheduler from stored entries, as a new leader would at the time `at`.
+    /// Restores the scheduler from stored entries, as a new leader would at the time `at`. This is
+    /// for tools that only read its state, such as those that work on an export.
     ///
     /// # Errors
     /// If the entries are invalid.
@@ -61,7 +62,8 @@ impl Services {
             .collect()
     }
 
-    /// The keys of the definitions to which no other entry refers.
+    /// Returns the keys of the stored app definitions to which no other entry refers, so that an
+    /// export can leave them out. It restores a scheduler from `entries` to count the references.
     pub(crate) fn unused_definitions(
         config: &Config,
         entries: &Entries,
@@ -93,7 +95,8 @@ impl Services {
     }
 }
 
-/// Stores the keys of the volumes whose data is missing, for exports.
+/// Stores the keys of the volumes whose agents report that their data is missing, so that exports
+/// include them. An empty set deletes the entry.
 pub(super) fn store_missing(volumes: &BTreeSet<Arc<str>>, turn: &mut Turn<'_>) {
     if volumes.is_empty() {
         turn.step.delete(keys::MISSING.into());

@@ -55,7 +55,8 @@ pub(super) const INVARIANTS: &[Invariant<Services>] = &[
 ];
 
 /// Checks that each deployment holds the locks of its apps and deploys their latest versions, and
-/// that there are no other locks.
+/// that there are no other locks. Also checks that each app for which a deployment waits has an
+/// action in progress.
 fn one_deployment_per_app(state: &Services) -> Result<(), String> {
     let mut locked = 0;
     for running in state.deployments.iter() {
@@ -90,7 +91,8 @@ fn one_deployment_per_app(state: &Services) -> Result<(), String> {
     }
 }
 
-/// Checks that each app has a service, and that an unlocked app launches its latest version.
+/// Checks that each app has a service, and that an unlocked app launches its latest version. Also
+/// checks that an app with an action has no active version exactly if that action is `Stop`.
 fn wanted_is_deployed(state: &Services) -> Result<(), String> {
     for wanted in state.catalog.apps(&PathId::root()) {
         if !state.services.contains_key(&wanted.app.id) {
@@ -146,7 +148,9 @@ fn kills_are_sent(state: &Services) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks that the archive's reference counts match the actual references.
+/// Checks that the archive's reference counts match the actual references. The archive stores each
+/// version of an app for as long as the catalog, a deployment, a task or a kept volume refers to
+/// it.
 fn versions_are_kept(state: &Services) -> Result<(), String> {
     let mut needed: BTreeMap<_, u32> = BTreeMap::new();
     let services = state.services.iter();

@@ -40,6 +40,8 @@ impl Services {
         }
     }
 
+    /// Passes the traffic that the load balancer `name` has measured to each of the apps, which may
+    /// then autoscale.
     pub(super) fn on_traffic(
         &mut self,
         name: &str,
@@ -54,8 +56,8 @@ impl Services {
         }
     }
 
-    /// Handles [`crate::Request::Move`]. Skips unknown tasks, and rejects the whole request if any
-    /// other task cannot move.
+    /// Handles [`crate::Request::Move`]: starts moving each task to the given agent, or to any
+    /// other one. Skips unknown tasks, and rejects the whole request if any other task cannot move.
     pub(super) fn start_moves(
         &mut self,
         mut moves: Vec<(TaskId, Option<AgentId>)>,

@@ -116,8 +116,9 @@ impl Services {
         Some(result)
     }
 
-    /// Runs at the end of every step: fires due timers, converges the touched apps, launches tasks
-    /// on `offers`, and sends kills and calls to the master.
+    /// Runs at the end of every step, which is the handling of one event, request or tick. Fires
+    /// due timers, converges the apps that have changed, launches tasks on `offers`, starts
+    /// restarts for changed secrets, and sends kills and other calls to the master.
     fn end_step(&mut self, offers: &[Arc<Offer>], turn: &mut Turn<'_>) {
         for _ in 0..TIMERS_PER_STEP_MAX {
             let Some(timer) = self.shared.timers.pop_due(turn.now.mono) else {
@@ -152,7 +153,9 @@ impl Services {
         self.budget = TASKS_PER_STEP_MAX;
     }
 
-    /// Converges each touched app and advances its deployment, until the step's budget is spent.
+    /// Converges each app whose state has changed (is "touched"), which kills and queues tasks as
+    /// its definition requires, and then advances its deployment. Stops when the step's budget of
+    /// launches and kills is spent; the remaining apps continue in the next step.
     ///
     /// The loop terminates because an app is only touched again when a deployment enters its next
     /// step, is promoted or fails.
@@ -201,7 +204,7 @@ impl Services {
         if !self.services.get(id).is_some_and(is_empty) || self.catalog.app(id).is_some() {
             return;
         }
-        self.delete_with_app(id, turn);
+        self.delete_attached_volumes(id, turn);
         self.forget_authors(id, turn);
         if let Some(service) = self.services.remove(id) {
             service.terminate(&mut Context {
@@ -240,6 +243,7 @@ impl Services {
             }
         }
         self.reclaim(&queue, turn);
+        // The budget ran out, so request new offers for the apps that had no turn.
         if self.budget == 0 {
             self.shared.pool.wake();
         }
@@ -264,6 +268,8 @@ impl Replicated for Services {
     type Answer = Answer;
     type Output = Output;
 
+    /// Rebuilds the scheduler from the stored entries when this master becomes the leader. Running
+    /// deployments resume their current step, and all apps converge in the first step.
     fn restore(
         config: &Config,
         now: Now,
@@ -307,6 +313,7 @@ impl Replicated for Services {
         })
     }
 
+    /// Handles one event from the master, and then finishes the step with any offers in it.
     fn on_event(&mut self, now: Now, event: &Event, step: &mut Writes) {
         let turn = &mut Turn { now, step };
         self.notice_rescue(turn);
@@ -319,6 +326,7 @@ impl Replicated for Services {
         }
     }
 
+    /// Handles one request, and then finishes the step. A rejected request returns early.
     fn on_request(&mut self, now: Now, request: Request, step: &mut Writes) -> Answer {
         let turn = &mut Turn { now, step };
         self.notice_rescue(turn);
@@ -327,6 +335,8 @@ impl Replicated for Services {
         Ok(reply)
     }
 
+    /// Whether a request may add to the stored state. Such requests are rejected while the state is
+    /// at its size limit, but others, such as deletions, are still handled.
     fn grows_state(request: &Request) -> bool {
         match request {
             Request::Change { change, .. } | Request::Guarded { change, .. } => matches!(
@@ -346,6 +356,7 @@ impl Replicated for Services {
         self.end_step(&[], turn);
     }
 
+    /// Returns when the scheduler next needs a tick: for its earliest timer, offer or kill.
     fn deadline(&self) -> Option<Time> {
         let shared = &self.shared;
         if !self.touched.is_empty() {
@@ -360,6 +371,8 @@ impl Replicated for Services {
         deadlines.into_iter().flatten().min()
     }
 
+    /// Returns the Mesos tasks to reconcile with the master, each with its agent: those of all
+    /// apps, and unknown tasks that are being killed.
     fn tasks(&self) -> Vec<(TaskId, Option<AgentId>)> {
         let mut tasks = Vec::new();
         for (agent_id, on_agent) in &self.shared.by_agent {

@@ -13,8 +13,9 @@ use tepui_core::ids::AgentId;
 use tepui_core::time::{Now, Wall};
 
 impl Services {
-    /// Describes an app in its latest version, as if its step in a running deployment had started.
-    /// If its rolling update waits for a user, returns [`Services::placement_until_approval`].
+    /// Returns the input from which tools predict where an app's tasks go. It describes the app in
+    /// its latest version, as if its step in a running deployment had started. If its rolling
+    /// update waits for a user, returns [`Services::placement_until_approval`] instead.
     pub fn placement(&self, id: &PathId) -> Option<AppPlacement> {
         if let Some(held) = self.placement_until_approval(id) {
             return Some(held);
@@ -98,7 +99,8 @@ impl Services {
         }
     }
 
-    /// The versions in which tasks of an app may be launched.
+    /// Returns the versions from which tasks of an app may be launched: the latest one, the active
+    /// one, and the one that a held rolling update falls back to.
     #[must_use]
     pub fn launched_versions(&self, id: &PathId) -> Vec<Arc<Definition>> {
         let service = self.services.get(id);
@@ -110,8 +112,9 @@ impl Services {
         versions
     }
 
-    /// Describes an app as if a deployment started `action` with this version now. For its
-    /// canaries, see [`Services::version_beside_canaries`].
+    /// Returns the input from which tools predict where an app's tasks go, as if a deployment
+    /// started `action` with this version now. Changes nothing. For its canaries, see
+    /// [`Services::version_beside_canaries`].
     pub fn placement_after(
         &self,
         definition: &Arc<Definition>,

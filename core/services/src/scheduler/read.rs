@@ -42,9 +42,10 @@ impl Services {
         let service = self.services.get(id)?;
         // Until its deployment step starts, the app still autoscales by the rules of the previous
         // version.
-        let is_scaled = definition.app.autoscale.is_some() && service.active() == Some(definition);
+        let is_autoscaled =
+            definition.app.autoscale.is_some() && service.active() == Some(definition);
         Some(AppView {
-            instances: if is_scaled {
+            instances: if is_autoscaled {
                 service.wanted() as u32
             } else {
                 definition.app.instances
@@ -143,9 +144,11 @@ impl Services {
         views
     }
 
-    /// The apps with tasks that are not launched yet, ordered by id.
+    /// The apps with tasks that are not launched yet, ordered by id. Each entry explains what the
+    /// app waits for.
     #[must_use]
     pub fn queue(&self, now: Now) -> Vec<QueueEntry> {
+        // Share the limit on examined offers among the apps, to bound the time of this read.
         let agents_max = EXAMINED_MAX / self.shared.queue.len().max(1);
         let entry = |(id, service): (&PathId, &Service)| {
             let launching = service.queue_entry(now, &self.shared, agents_max.max(10));
@@ -205,8 +208,9 @@ impl Services {
         ))
     }
 
-    /// Explains why an app differs from its definition. Returns `None` if it matches, or does not
-    /// exist.
+    /// Explains to users why an app differs from its definition: the first reason that applies,
+    /// followed by any warnings about failed secrets and an unapproved version. Returns `None` if
+    /// it matches, or does not exist.
     #[must_use]
     pub fn why(&self, now: Now, id: &PathId) -> Option<String> {
         let service = self.services.get(id)?;

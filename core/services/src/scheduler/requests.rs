@@ -117,7 +117,8 @@ impl Services {
         Ok(())
     }
 
-    /// Returns the tasks that `selection` refers to.
+    /// Returns the tasks that a kill request's `selection` refers to. Fails if it names an app or a
+    /// single task that does not exist. Unknown ids in a list are skipped.
     fn select(&self, selection: &Selection) -> Result<Vec<Arc<Task>>, Error> {
         let app = |id: &PathId| self.app(id).ok_or_else(|| Error::NoApp(id.clone()));
         Ok(match selection {
@@ -137,7 +138,8 @@ impl Services {
         })
     }
 
-    /// Handles [`Request::Kill`]. With `wipe`, also deletes the tasks' volumes.
+    /// Handles [`Request::Kill`]: kills the selected tasks, and returns them. With `wipe`, also
+    /// deletes their volumes.
     fn kill(&mut self, selection: &Selection, wipe: bool, turn: &mut Turn<'_>) -> Answer {
         let mut killed = Vec::new();
         for task in self.select(selection)? {
@@ -164,7 +166,9 @@ impl Services {
     }
 
     /// Validates and plans a change. Unless `dry_run` is set, also cancels the deployments that
-    /// conflict with it, stores it, and starts its deployment.
+    /// conflict with it, stores it, and starts its deployment. A deployment conflicts if it locks
+    /// one of the changed apps, and the change is then rejected unless `force` is set or it is a
+    /// rollback.
     pub(super) fn change(
         &mut self,
         change: &Change,
@@ -201,7 +205,7 @@ impl Services {
         let mut plan = deployments::plan(id, &proposal, |app| self.must_replace_tasks(app));
         let rollout_state = self.initial_rollout_state(change, &plan);
         let is_paused = rollout_state.is_paused;
-        let (apps, created) = self.outcome(change, &plan);
+        let (apps, created) = self.resulting_apps(change, &plan);
         let is_unchanged = proposal.is_empty();
         if is_unchanged {
             // Return an existing version, because clients wait until their app has the version in
@@ -214,13 +218,13 @@ impl Services {
             for id in &conflicts {
                 self.cancel(id, Some(&deployment), turn);
             }
-            self.prepare(change, &deployment, turn);
+            self.before_deployment(change, &deployment, turn);
             self.deploy(&deployment, proposal, turn);
             self.deployments
                 .set_rollout_state(&deployment.id, rollout_state, turn.step);
             self.record_added_canaries(&deployment.id, turn);
             self.dismiss_failed_deployments(change, turn);
-            self.complete(change, undone.as_deref(), turn);
+            self.attach_volumes_of_change(change, undone.as_deref(), turn);
         }
         Ok(Changed {
             deployment,
@@ -235,6 +239,7 @@ impl Services {
     /// Validates a change, and computes its differences from the catalog without applying them.
     pub(super) fn propose(&self, change: &Change, now: Now) -> Result<Proposal, Error> {
         let version = self.catalog.next_version(now.wall);
+        // The actual sizes of an app's volumes, which a new definition must not go below.
         let granted = |id: &PathId, index| self.services.get(id)?.granted(index);
         let mut draft = Draft::new(&self.catalog, &self.shared.config, version, &granted);
         match change {
@@ -285,7 +290,9 @@ impl Services {
         Ok(proposal)
     }
 
-    /// Returns the number of instances that each app has left without the selected tasks.
+    /// Returns the number of instances that each app has left without the selected tasks, for a
+    /// request that kills them and scales their apps down. Fails for an every-agent or autoscaled
+    /// app, whose number cannot be set.
     fn scaled_down(&self, selection: &Selection) -> Result<BTreeMap<PathId, u32>, Error> {
         let mut remaining = BTreeMap::new();
         // A request that is repeated while its tasks drain must not scale twice.
@@ -311,13 +318,15 @@ impl Services {
         Ok(remaining)
     }
 
-    /// Returns the values for [`Changed::apps`] and [`Changed::created`]. Call this before the
-    /// change is stored.
-    fn outcome(&self, change: &Change, plan: &Deployment) -> (Vec<Arc<Definition>>, bool) {
+    /// Returns two parts of the reply to a change: the definitions that the requested apps will
+    /// have afterwards ([`Changed::apps`]), and whether it creates an app or the group
+    /// ([`Changed::created`]). Call this before the change is stored.
+    fn resulting_apps(&self, change: &Change, plan: &Deployment) -> (Vec<Arc<Definition>>, bool) {
         match change {
             Change::Apps { apps, .. } => {
                 let stored = |id: &PathId| match plan.apps.binary_search_by(|app| app.id.cmp(id)) {
                     Ok(index) => plan.apps[index].after.clone(),
+                    // The change leaves this app as it is.
                     Err(_) => self.catalog.app(id).cloned(),
                 };
                 let created = plan.apps.iter().any(|app| app.before.is_none());
@@ -331,12 +340,16 @@ impl Services {
         }
     }
 
-    /// Applies the side effects of a change that must precede its deployment: keeping or deleting
-    /// volumes, killing selected tasks, pinning secrets, and emitting group events.
-    fn prepare(&mut self, change: &Change, plan: &Deployment, turn: &mut Turn<'_>) {
+    /// Applies the side effects of an accepted change that must happen before its deployment `plan`
+    /// starts. They concern the volumes of removed apps, the tasks that a kill-and-scale request
+    /// selects, the secrets of a rollback, and the events for changed groups.
+    fn before_deployment(&mut self, change: &Change, plan: &Deployment, turn: &mut Turn<'_>) {
+        // Detach the volumes of the apps that this change removes, and keep them for a while, so
+        // that the removal can be undone. With `keep_volumes` at zero, they stay attached instead,
+        // and are deleted once the app's tasks have stopped.
         let removed = plan.apps.iter().filter(|app| app.after.is_none());
         for before in removed.filter_map(|app| app.before.as_ref()) {
-            self.keep_all(before, plan.version, turn);
+            self.keep_volumes_of_removed(before, plan.version, turn);
         }
         match change {
             Change::KillAndScale(selection) => {
@@ -353,6 +366,7 @@ impl Services {
                 turn.emit(Event::GroupChanged(id.clone(), plan.version));
             }
             Change::Rollback(_) | Change::AutoRevert(_) => {
+                // Make the rollback's tasks receive the secret values that last worked.
                 self.roll_back_secrets(plan, turn);
                 // Skip the deletion below: a rollback gives a removed app its volumes back.
                 return;
@@ -362,17 +376,23 @@ impl Services {
             | Change::Restart(_)
             | Change::Attach { .. } => {}
         }
-        // A new app must not inherit the volumes of a removed app with the same id whose tasks are
-        // still stopping.
+        // A removed app with the same id may still have stopping tasks, and attached volumes that
+        // are due for deletion. Delete those now, so that the new app does not inherit them. Kept
+        // volumes are not attached, and stay.
         for app in plan.apps.iter().filter(|app| app.before.is_none()) {
-            self.delete_with_app(&app.id, turn);
+            self.delete_attached_volumes(&app.id, turn);
         }
     }
 
     /// Attaches the volumes that a rollback or an `Attach` change gives to apps. Call this after
     /// the apps were created; they launch nothing before the next offer. `undone` is the deployment
     /// that a rollback undoes.
-    fn complete(&mut self, change: &Change, undone: Option<&Deployment>, turn: &mut Turn<'_>) {
+    fn attach_volumes_of_change(
+        &mut self,
+        change: &Change,
+        undone: Option<&Deployment>,
+        turn: &mut Turn<'_>,
+    ) {
         if let Some(undone) = undone {
             for key in self.kept_since(undone.version) {
                 self.attach(&key, turn);

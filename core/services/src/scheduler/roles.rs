@@ -124,8 +124,8 @@ impl Services {
         roles.filter(|role| **role != self.shared.config.role)
     }
 
-    /// Sends `UPDATE_FRAMEWORK` if the framework's roles have changed. Call this before
-    /// `Pool::settle`.
+    /// Sends `UPDATE_FRAMEWORK` if the framework's roles have changed, so that the master makes
+    /// offers to the roles of top-level groups too. Call this before `Pool::settle`.
     pub(super) fn update_framework(&mut self, calls: &mut Vec<Call>) {
         let is_outdated = core::mem::take(&mut self.roles.is_outdated);
         if !is_outdated || self.framework_id.is_none() {
@@ -137,6 +137,7 @@ impl Services {
         let roles: Vec<Role> = self.group_roles().cloned().collect();
         let mut framework = with_roles(info, &roles);
         framework.id.clone_from(&self.framework_id);
+        // All roles start suppressed. Waking the pool then revives the ones that need offers.
         calls.push(Call::UpdateFramework {
             suppressed_roles: framework.roles.clone(),
             framework: Arc::new(framework),
@@ -144,8 +145,10 @@ impl Services {
         self.shared.pool.wake();
     }
 
-    /// Limits the pool's `REVIVE` to the roles of waiting apps. The master offers an agent to one
-    /// role at a time, so each other role would delay them by one round of offers.
+    /// Replaces the request for offers (`REVIVE`) in `calls`, if there is one, by calls that revive
+    /// only the roles that need offers: those of waiting apps, those with volumes, and the
+    /// scheduler's own. The master offers an agent to one role at a time, so each other role would
+    /// delay them by one round of offers.
     pub(super) fn revive_by_role(&self, calls: &mut Vec<Call>) {
         let shared = &self.shared;
         if self.roles.all.is_empty() || shared.config.framework.is_none() {

@@ -28,8 +28,9 @@ impl Services {
         }
     }
 
-    /// Computes the deadline, canaries and fallback version that apply to an app in the deployment
-    /// that locks it.
+    /// Computes the rules that an app follows in the deployment that locks it: its deadline, its
+    /// canaries, and the fallback version from which lost tasks are relaunched while the rolling
+    /// update is paused or not promoted yet. Returns `None` if no deployment locks the app.
     fn rollout_plan(&self, id: &PathId, now: Now) -> Option<RolloutPlan> {
         let running = self.deployments.locking(id)?;
         let app = running.difference(id)?;
@@ -44,15 +45,18 @@ impl Services {
             ..RolloutPlan::default()
         };
         let Some(after) = &app.after else {
+            // The app is being removed, so there is nothing to roll out.
             return Some(plan);
         };
         // A rollback keeps the default rules: no deadline and no canaries.
         if !rollout_state.is_rollback {
             plan.rules = after.app.rollout;
         }
-        let is_upgrade = self.services.get(id)?.action() == Some(ActionKind::Restart);
-        if is_upgrade && (rollout_state.is_paused || plan.rules.canaries > 0) {
+        let is_rolling_update = self.services.get(id)?.action() == Some(ActionKind::Restart);
+        if is_rolling_update && (rollout_state.is_paused || plan.rules.canaries > 0) {
             let last_good = self.fallback_version(app, rollout_state, now);
+            // No fallback is needed if the tasks of the last good version can keep running under
+            // the new one.
             plan.fallback = last_good.filter(|version| !after.adopts(version));
         }
         let needs_promotion = match &plan.fallback {
@@ -60,13 +64,14 @@ impl Services {
             None => false,
         };
         if !needs_promotion {
+            // The canaries were already promoted, or there is no different version to protect.
             plan.rules.canaries = 0;
         }
         Some(plan)
     }
 
-    /// Returns the newest version from before the change `app` that has had a ready task and is not
-    /// distrusted.
+    /// Returns the version to which an app can be rolled back: the newest one from before the
+    /// change `app` that has had a ready task, and has neither failed nor been left unapproved.
     pub(super) fn last_good_version(
         &self,
         app: &AppDifference,
@@ -75,8 +80,8 @@ impl Services {
         self.last_good_version_except(app, None, now)
     }
 
-    /// Returns the version from which missing tasks are launched while the rolling update `app` is
-    /// held.
+    /// Returns the last version that is known to work. Missing tasks are launched from it while the
+    /// rolling update `app` is paused or waits for a promotion.
     pub(super) fn fallback_version(
         &self,
         app: &AppDifference,
@@ -93,7 +98,9 @@ impl Services {
         self.last_good_version_except(app, skipped, now)
     }
 
-    /// Like [`Self::last_good_version`], but also skips the configuration `skipped`.
+    /// Returns the newest version from before the change `app` that is known to work: it has had a
+    /// ready task, and has neither failed nor been left unapproved ("distrusted"). Versions with
+    /// the configuration `skipped` are ignored too.
     fn last_good_version_except(
         &self,
         app: &AppDifference,
@@ -147,6 +154,7 @@ impl Services {
         let back = |app: &AppDifference| {
             let before = match app.after {
                 Some(_) => self.last_good_version(app, now),
+                // The deployment removes this app, so restore it as it was.
                 None => app.before.clone(),
             };
             Some(AppDifference {
@@ -157,7 +165,9 @@ impl Services {
         plan.apps.iter().filter_map(back).collect()
     }
 
-    /// Pauses, resumes or promotes a deployment.
+    /// Pauses, resumes or promotes a deployment at a user's request. A promotion applies to the
+    /// apps of the current step that have canaries. It fails if there are none, or if a canary is
+    /// not ready and `force` is not set.
     pub(super) fn control(
         &mut self,
         id: &DeploymentId,
@@ -232,18 +242,19 @@ impl Services {
         }
     }
 
-    /// Fails the deployment `plan` because of `app`. Rolls it back if the app has `autoRevert`, and
-    /// records the outcome for all of its apps.
+    /// Fails the deployment `plan` because `app` missed its deadline or kept crashing, as `cause`
+    /// says. Rolls the deployment back if that app has `autoRevert`, and only cancels it otherwise.
+    /// Records the outcome in all of its apps, for users.
     fn fail(&mut self, app: &PathId, plan: &Deployment, cause: &str, turn: &mut Turn<'_>) {
         let why = self.why_failed(app, cause, turn.now);
         let service = &self.services[app];
-        let is_upgrade = service.action() == Some(ActionKind::Restart);
+        let is_rolling_update = service.action() == Some(ActionKind::Restart);
         // This stays true after the restart has failed, so it can also apply to a later deployment.
         let has_unproven_secrets = service.is_secret_restart();
         let mut reverts = self.should_auto_revert(app);
         // Distrust the configuration only after a failed rolling update. One that merely failed to
         // scale up is still good.
-        if is_upgrade && let Some(config) = service.config() {
+        if is_rolling_update && let Some(config) = service.config() {
             self.with_service(app, turn, |service, cx| service.distrust(config, cx));
         }
         let targets = self.auto_revert_targets(plan, turn.now);
@@ -251,11 +262,12 @@ impl Services {
             // No app has a good version to roll back to.
             reverts = false;
         }
-        if is_upgrade && has_unproven_secrets {
+        if is_rolling_update && has_unproven_secrets {
             self.with_service(app, turn, |service, cx| {
                 service.mark_secrets_failed(reverts, cx);
             });
         }
+        // `cancel` reports this as the reason, in place of a plain cancellation.
         self.failure = Some(why.clone());
         let mut successor = None;
         if reverts
@@ -323,6 +335,7 @@ impl Services {
             Change::Group { group, .. } => groups.push(group),
             _ => {}
         }
+        // Collect the apps and pods of the group and of all its subgroups.
         while let Some(group) = groups.pop() {
             let members = group.apps.iter().chain(&group.pods).flatten();
             ids.extend(members.map(|app| &app.id));

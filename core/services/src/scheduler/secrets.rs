@@ -37,8 +37,10 @@ impl Services {
         service.is_some_and(|service| service.has_old_secret(&self.shared.secrets))
     }
 
-    /// Starts a restart for each app whose secrets have changed. An app that is locked by a
-    /// deployment waits; that deployment is not cancelled, because it may include other apps.
+    /// Starts a rolling restart for each app whose tasks have an outdated value of a secret, within
+    /// the limits on deployments. An app that is locked by a deployment waits; that deployment is
+    /// not cancelled, because it may include other apps. An app with an unapproved version waits
+    /// too, because a restart would roll that version out.
     pub(super) fn restart_for_secrets(&mut self, turn: &mut Turn<'_>) {
         let free_slots = self
             .shared

@@ -41,8 +41,9 @@ impl UnapprovedRecord {
         }
     }
 
-    /// Loads the approved version from the archive. Returns `None` if an earlier release, which
-    /// ignores this record, has deleted that version.
+    /// Rebuilds the [`Unapproved`] state under a new leader, and adds a reference to its approved
+    /// version in the archive. Returns `None` if that version is gone: an earlier release of Tepui
+    /// ignores this record, and may have deleted it.
     pub fn load(self, id: &PathId, archive: &mut Archive) -> Option<Unapproved> {
         let approved = archive.load(id, self.approved).ok()?;
         archive.retain(id, self.approved);
@@ -59,8 +60,10 @@ impl Service {
         self.unapproved.as_ref()
     }
 
-    /// Sets or clears the record of an unapproved rolling update. Its configuration becomes
-    /// distrusted, and the approved version stays in the archive.
+    /// Sets or clears the record that the app's rolling update lost its deployment before a user
+    /// approved it, and stores the service. The unapproved configuration is excluded from rollbacks
+    /// ("distrusted"). The last approved version is kept in the archive, because missing tasks are
+    /// launched from it.
     pub fn set_unapproved(&mut self, unapproved: Option<Unapproved>, cx: &mut Context<'_>) {
         if unapproved.is_none() && self.unapproved.is_none() {
             return;
@@ -76,14 +79,17 @@ impl Service {
         self.store(cx);
     }
 
-    /// Drops the record of an unapproved rolling update if the newly activated version makes it
-    /// obsolete.
+    /// Drops the record of an unapproved rolling update if the version that was just activated
+    /// makes it obsolete. Otherwise updates which tasks belong to a version that was never
+    /// approved.
     pub(super) fn review_approval(&mut self, cx: &mut Context<'_>) {
         let Some(unapproved) = &self.unapproved else {
             return;
         };
         let is_obsolete = match &self.active {
+            // The app was removed.
             None => true,
+            // The app is back on the approved version, or on one that launches the same tasks.
             Some(active) if active.adopts(&unapproved.approved) => true,
             // A suspended app got a different version, which starts like the first version of a new
             // app.
@@ -99,8 +105,9 @@ impl Service {
         }
     }
 
-    /// Whether `task` is outdated and belongs to a version that was never approved. See
-    /// [`Task::is_abandoned`].
+    /// Whether `task` is outdated, and was launched from a version that came after the last
+    /// approved one and differs from it. An example is a canary whose version was replaced before
+    /// its promotion. This is the value for [`Task::is_abandoned`].
     pub(super) fn abandons(&self, task: &Task) -> bool {
         let Some(Unapproved { approved, .. }) = &self.unapproved else {
             return false;
@@ -110,7 +117,8 @@ impl Service {
             && !approved.adopts(&task.definition)
     }
 
-    /// Recomputes [`Task::is_abandoned`] for all tasks.
+    /// Recomputes the flag [`Task::is_abandoned`] of all tasks, which marks outdated tasks of a
+    /// version that was never approved. Call this when the active or the approved version changes.
     fn mark_abandoned(&mut self) {
         let tasks = self.tasks.all().values();
         let changed: Vec<TaskId> = tasks
@@ -123,11 +131,13 @@ impl Service {
         }
     }
 
-    /// The version from which missing tasks are launched while a rolling update is held.
+    /// Returns the last version that is known to work, if a rolling update is held (paused, or not
+    /// promoted yet). Missing tasks are launched from it instead of the new version.
     pub fn fallback(&self) -> Option<&Arc<Definition>> {
         if let Some(rollout) = &self.rollout_tracker {
             return rollout.plan.fallback.as_ref();
         }
+        // No deployment tracks the app now, but one may have ended before its approval.
         let approved = &self.unapproved.as_ref()?.approved;
         // An app that waits for its deployment step may still be on the approved version, and needs
         // no fallback.
@@ -138,7 +148,8 @@ impl Service {
         }
     }
 
-    /// Explains an unapproved rolling update that has no deployment.
+    /// Returns a message for users if the app's rolling update lost its deployment before it was
+    /// approved, so that missing tasks start in the previous version. `None` in any other state.
     pub fn why_unapproved(&self) -> Option<String> {
         if self.action.is_some() || !self.is_held() || self.active.as_ref()?.app.every_agent {
             return None;
@@ -157,7 +168,8 @@ impl Service {
         &self.distrusted
     }
 
-    /// Excludes a configuration from rollbacks. Only the newest `versions_max` exclusions are kept.
+    /// Excludes a configuration from being the target of a rollback, because it failed or was never
+    /// approved. Only the newest `versions_max` exclusions are kept.
     pub fn distrust(&mut self, config: Version, cx: &mut Context<'_>) {
         if self.distrusted.contains(&config) {
             return;
@@ -169,8 +181,8 @@ impl Service {
         self.store(cx);
     }
 
-    /// Marks the active configuration as approved and trusted. Call this when all outdated tasks
-    /// were replaced.
+    /// Marks the active configuration as approved, and allows rollbacks to it again. Call this when
+    /// a rolling update has replaced all outdated tasks.
     pub fn approve(&mut self, cx: &mut Context<'_>) {
         self.set_unapproved(None, cx);
         if let Some(config) = self.config()
@@ -181,7 +193,8 @@ impl Service {
         }
     }
 
-    /// The active configuration: the version of the last change that replaced tasks.
+    /// Identifies the active configuration by the version of the last change that replaced tasks.
+    /// Later versions that only scale the app, for example, have the same configuration.
     pub fn config(&self) -> Option<Version> {
         self.active
             .as_ref()

@@ -65,7 +65,8 @@ struct Sums {
 
 impl Sum {
     /// Adds up the measurements that are fresh. Each item is one source's value and its time, or
-    /// `None` if that source has not reported.
+    /// `None` if that source has not reported. The sum is complete only if there are sources, and
+    /// all of them have a fresh value.
     fn of(values: impl Iterator<Item = Option<(u64, Time)>>, now: Now) -> Sum {
         let mut sum = Sum::default();
         let mut all = 0;
@@ -89,7 +90,8 @@ impl Sum {
 }
 
 impl Service {
-    /// How many instances the app should have now.
+    /// Returns how many instances the app should have now: the number that autoscaling chose, or
+    /// else the number in its active definition.
     pub fn wanted(&self) -> usize {
         let defined = self
             .active
@@ -108,8 +110,9 @@ impl Service {
         }
     }
 
-    /// Adapts the autoscaled number of instances to a newly activated version, and discards the
-    /// measurements. `before` is the previous version. The caller must store the service.
+    /// Carries the number of instances that autoscaling chose (`self.scaled`) over to a newly
+    /// activated version, within the new bounds, and discards the load measurements. `before` is
+    /// the previously active version. The caller must store the service.
     pub(super) fn adapt_autoscaling(&mut self, before: Option<&Definition>) {
         self.load = None;
         let rules = self.autoscale();
@@ -164,7 +167,9 @@ impl Service {
         }
     }
 
-    /// Records a load balancer's traffic report, and autoscales the app.
+    /// Records a load balancer's traffic report, and autoscales the app. A load balancer that
+    /// reports for the first time is stored, because the app scales down only while all such load
+    /// balancers report. Does nothing for an app without autoscaling.
     pub fn on_traffic(&mut self, balancer: &Arc<str>, traffic: Traffic, cx: &mut Context<'_>) {
         if self.autoscale().is_some() {
             let load = self.load.get_or_insert_default();
@@ -182,7 +187,9 @@ impl Service {
         self.tasks.count(Class::is_instance).min(self.wanted()) as u32
     }
 
-    /// Sums up the fresh measurements of all ready tasks and all load balancers.
+    /// Sums up the recent measurements for autoscaling: CPU usage over the ready tasks, and the
+    /// request rate and open requests over the load balancers. Each sum also says whether every
+    /// source has reported.
     fn sums(&self, now: Now) -> Sums {
         let Some(load) = &self.load else {
             return Sums::default();
@@ -206,8 +213,9 @@ impl Service {
         }
     }
 
-    /// Stops waiting for reports from load balancers that have unregistered. One that still had
-    /// traffic is kept for [`UNREGISTERED_MAX`].
+    /// Removes load balancers that have unregistered from `self.reporters`, the set whose reports
+    /// the app needs before it may scale down. A load balancer that may still have traffic stays
+    /// for up to [`UNREGISTERED_MAX`], unless the set is too large.
     fn forget_reporters(&mut self, cx: &mut Context<'_>) {
         let Some(load) = &mut self.load else {
             return;
@@ -235,7 +243,12 @@ impl Service {
         }
     }
 
-    /// Scales the app up, down or to zero according to the latest measurements.
+    /// Chooses the number of instances from the latest load measurements, and stores it if it has
+    /// changed. Call this after each report of CPU usage or traffic.
+    ///
+    /// The app scales up at once if it is overloaded. It scales down only after the load has been
+    /// low for `down_after`, and goes to sleep (zero instances) after `sleep_after` without
+    /// requests.
     pub fn autoscale_to_load(&mut self, cx: &mut Context<'_>) {
         self.forget_reporters(cx);
         let Some(rules) = self.autoscale() else {
@@ -273,6 +286,7 @@ impl Service {
             load.idle_since = None;
         }
         load.evaluated_at = now;
+        // Track since when fewer instances would be enough, and the most that were needed since.
         if may_scale_down && enough < current {
             let (since, peak) = load.low.unwrap_or((now, 0));
             load.low = Some((since, peak.max(enough)));
@@ -328,7 +342,9 @@ impl Service {
         rules.bounded(needed)
     }
 
-    /// Explains why the app sleeps, or may have more instances than its load needs.
+    /// Returns the sentence from [`Self::load`] that explains the autoscaled number of instances.
+    /// Returns `None` if there is nothing to explain: the app does not autoscale, runs with its
+    /// minimum, or has the number that its load needs.
     pub fn why_scaled(&self, now: Now) -> Option<String> {
         let minimum = self.autoscale()?.bounded(0);
         let sentence = self.load(now)?.sentence;

@@ -48,9 +48,10 @@ pub(super) fn elapsed(then: Wall, now: Now) -> Duration {
 }
 
 impl Service {
-    /// Returns the remaining backoff for the next launch. Canaries do not wait for a backoff that
-    /// the previous version caused.
+    /// Returns how long the next launch must still wait because earlier tasks failed (the backoff).
     pub(super) fn delay_left(&self, now: Now) -> Duration {
+        // The next launch is a canary of the new version, which need not wait for a backoff that
+        // the previous version caused.
         if self.is_held() && !self.is_refilling && self.is_previous_delayed(now) {
             return Duration::ZERO;
         }
@@ -75,7 +76,9 @@ impl Service {
         self.delay.is_some_and(|delay| delay.end >= time)
     }
 
-    /// Continues a stored backoff under a new leader, for the time that is left of it.
+    /// Continues a stored launch backoff under a new leader, and sets a timer for the time that is
+    /// left of it. The end is recomputed from the wall clock, because monotonic times do not carry
+    /// over between leaders.
     pub(super) fn restore_delay(&mut self, delay: Option<Delay>, now: Now, shared: &mut Shared) {
         let Some(mut delay) = delay else { return };
         let left = delay.length.saturating_sub(elapsed(delay.failed_at, now));
@@ -99,7 +102,8 @@ impl Service {
         self.is_woken = true;
     }
 
-    /// Starts or lengthens the backoff after a task exited unexpectedly. The caller must store the
+    /// Delays the app's next launch after `task` exited unexpectedly, so that a crashing app is not
+    /// relaunched in a tight loop. Each failed retry lengthens the delay. The caller must store the
     /// service.
     pub(super) fn back_off(&mut self, task: &Task, cx: &mut Context<'_>) {
         let Some(backoff) = self.active.as_ref().map(|active| active.app.backoff) else {
@@ -115,6 +119,7 @@ impl Service {
             // lengthen the delay. Otherwise the loss of one rack would delay a large app for
             // minutes.
             Some(delay) if task.staged_at < delay.failed_at => {
+                // The running delay already covers this failure.
                 if now.mono < delay.end {
                     return;
                 }

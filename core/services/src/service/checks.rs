@@ -45,19 +45,21 @@ fn can_sleep(task: &Task) -> bool {
     rules.is_some_and(|rules| rules.min == 0)
 }
 
-/// Whether the leader sends probes for this health check.
+/// Whether the leader itself sends probes for the task's health check `index`. It always does for a
+/// check that agents do not run.
 ///
-/// It also does so for an agent's network check until that has a result, if the app can scale to
-/// zero. A request may be waiting, and the agent would first wait for the check's delay and then
-/// for whole intervals.
+/// For an app that can scale to zero, the leader also probes an agent's HTTP or TCP check until
+/// that has its first result. A request may be waiting for the task, and the agent would first wait
+/// for the check's delay and then for whole intervals.
 fn is_probed(task: &Task, index: usize) -> bool {
     let protocol = task.definition.app.health_checks[index].protocol;
     let is_awaited = can_sleep(task) && task.health[index].alive.is_none();
     !protocol.is_by_agent() || (is_awaited && protocol != HealthProtocol::Command)
 }
 
-/// Returns the time until the next probe of a task that has not passed yet: a quarter of the task's
-/// age, within limits.
+/// Returns the time until the next probe of a task that has not passed `check` yet: a quarter of
+/// the task's age, within limits, and at most the check's own interval. A task that starts quickly
+/// is thus found healthy without waiting for a whole interval.
 fn eager_interval(task: &Task, check: &HealthCheck, now: Now) -> Duration {
     let age = task.started_at.map(|at| elapsed(at, now));
     let least = if can_sleep(task) {
@@ -78,8 +80,9 @@ fn is_in_grace(task: &Task, index: usize, now: Now) -> bool {
 }
 
 impl Service {
-    /// Schedules the first probes of a running task. Cancels the probes of a task in any other
-    /// state.
+    /// Schedules the first health and readiness probes of a running task, or cancels the probes of
+    /// a task in any other state. Call this when the task's state changes, and when a new leader
+    /// restores the task.
     pub(super) fn start_checks(&self, task: &Task, now: Now, shared: &mut Shared) {
         if task.state() != TaskState::Running {
             self.stop_checks(task, shared);
@@ -87,6 +90,7 @@ impl Service {
         }
         for check in check_ids(task) {
             let wait = match check {
+                // The agent runs this check.
                 CheckId::Health(index) if !is_probed(task, index) => continue,
                 // The task already has a result, as after a failover. Spread the probes out, or
                 // those of all tasks would be due at once.
@@ -122,8 +126,9 @@ impl Service {
         }
     }
 
-    /// Applies the readiness check of a newly activated version to a task that is still waiting to
-    /// pass one.
+    /// Applies the readiness check of a newly activated version to an up-to-date task that has not
+    /// passed one yet. If the new version has no such check, the task counts as having passed.
+    /// Otherwise a running task is probed again at once.
     pub(super) fn renew_readiness(&mut self, task: &Task, cx: &mut Context<'_>) {
         if task.passed_readiness_check || task.is_outdated {
             return;
@@ -137,13 +142,21 @@ impl Service {
         }
     }
 
+    /// Returns the latest readiness result of each up-to-date task, with the app's id, for the view
+    /// of a deployment. Empty if the active version has no readiness check.
     pub fn readiness_results(&self) -> impl Iterator<Item = (PathId, ReadinessResult)> {
-        let tasks = self.readiness_check().map(|_| self.tasks.all().values());
+        let tasks = if self.readiness_check().is_some() {
+            Some(self.tasks.all().values())
+        } else {
+            None
+        };
         let current = tasks.into_iter().flatten().filter(|task| !task.is_outdated);
         current.filter_map(|task| Some((self.id.clone(), task.readiness.clone()?)))
     }
 
-    /// Sends the next probe of a check, and schedules a retry in case its result is lost.
+    /// Handles the timer of a task's health or readiness check: asks the driver to send the next
+    /// probe, and records it as pending. The timer is set again, so that the probe is repeated if
+    /// its result is lost. If the task's address is unknown, the probe fails at once.
     pub fn on_check_timer(&mut self, task_id: &TaskId, check: CheckId, cx: &mut Context<'_>) {
         let Some(task) = self.tasks.get(task_id) else {
             return;
@@ -162,6 +175,7 @@ impl Service {
             }
             CheckId::Readiness => match self.readiness_check_of(task) {
                 Some(check) => (readiness_probe(id.clone(), task, check), check.interval),
+                // The readiness check was removed from the app.
                 None => return cancel(task_id, check, cx.shared),
             },
         };
@@ -176,8 +190,9 @@ impl Service {
         cx.step.emit(Output::Probe(probe));
     }
 
-    /// Handles the result of a probe, and schedules the next one. Ignores the result unless it is
-    /// for the check's latest probe.
+    /// Handles the result of a health or readiness probe, and schedules the next probe one interval
+    /// after this one started. Ignores a late result, which is not for the check's latest probe by
+    /// this leader.
     pub fn on_probed(&mut self, result: ProbeResult, cx: &mut Context<'_>) {
         let id = result.id;
         let key = (id.task_id, id.check);
@@ -223,7 +238,8 @@ impl Service {
             ProbeOutcome::Failed(why) => Some(why),
         };
         if check.protocol.is_by_agent() {
-            // Only the agent's failures count: the leader may have no route to the task.
+            // The agent runs this check, and the leader only probes it to see the first success
+            // sooner. Only the agent's failures count: the leader may have no route to the task.
             if failure.is_some() {
                 return Some(eager_interval(&task, check, cx.now));
             }
@@ -261,8 +277,9 @@ impl Service {
         None
     }
 
-    /// Records the health that an agent reported in a status. The agent itself applies the grace
-    /// period, and kills the task after too many failures.
+    /// Records the health that an agent reported in a task's status, under the one health check of
+    /// the app that agents run. The agent itself applies the grace period, and kills the task after
+    /// too many failures.
     pub(super) fn on_agent_check(
         &mut self,
         status: &TaskStatus,
@@ -322,6 +339,7 @@ impl Service {
                 health.last_failure_cause = Some(shortened(cause));
             } else {
                 health.consecutive_failures = 0;
+                // Clear the cause of a failure that did not count, from the grace period.
                 if health.last_failure.is_none() {
                     health.last_failure_cause = None;
                 }
@@ -350,8 +368,9 @@ impl Service {
         Some(task)
     }
 
-    /// Records the result of a readiness probe. Returns the interval until the next probe, or
-    /// `None` once the check has passed.
+    /// Records the result of a readiness probe, which passes if the HTTP status is one that the
+    /// check lists. Returns the interval until the next probe, or `None` to stop probing because
+    /// the check has passed or no longer applies.
     fn on_readiness_probe(
         &mut self,
         task_id: &TaskId,
@@ -389,7 +408,8 @@ impl Service {
     }
 }
 
-/// The message for a task that was killed because of a health check.
+/// The message for a task that was killed because of a health check. It includes the cause of the
+/// failure, if that is known.
 pub(super) fn why_killed(task: &Task) -> String {
     let mut failing = task
         .health
@@ -402,6 +422,7 @@ pub(super) fn why_killed(task: &Task) -> String {
     }
 }
 
+/// Stops one check of a task: cancels its timer, and forgets its pending probe.
 fn cancel(task_id: &TaskId, check: CheckId, shared: &mut Shared) {
     shared.timers.cancel(&Timer::Check(task_id.clone(), check));
     shared.probes.remove(&(task_id.clone(), check));

@@ -89,6 +89,7 @@ pub struct Shared {
 }
 
 impl Shared {
+    /// Creates the state that all apps share, empty, for the leader of `term`.
     pub fn new(config: &Config, term: u64, rng: &Rng) -> Shared {
         // Ids must differ from those of earlier leaders, even if the driver repeats its seed.
         let rng = rng.fork(&format!("term-{term}"));
@@ -115,7 +116,8 @@ impl Shared {
         }
     }
 
-    /// Requests offers for a while, so that reservations without a task are seen.
+    /// Starts a sweep: requests offers for [`SWEEP`], even if no app needs any. Offers are the only
+    /// way to see reservations without a task, which may have to be released or deleted.
     pub fn sweep(&mut self, now: Now) {
         self.is_sweeping = true;
         self.timers.set(Timer::Sweep, now.mono + SWEEP);

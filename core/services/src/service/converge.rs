@@ -21,8 +21,10 @@ use tepui_core::ids::TaskId;
 use tepui_workload::{Census, Operator};
 
 impl Service {
-    /// Moves the app towards its definition: kills surplus and old tasks, and updates the number of
-    /// tasks to launch. Returns whether the action that a deployment waits for is finished.
+    /// Compares the app's tasks with its active definition, and acts on the difference: kills
+    /// surplus and old tasks, and queues the app for offers if tasks are missing. Runs after every
+    /// change to the app. Returns true if a deployment waits for an action of this app, and that
+    /// action is now finished.
     pub fn converge(&mut self, cx: &mut Context<'_>) -> bool {
         let Some(active) = self.active.clone() else {
             // The app was removed, so kill all its tasks.
@@ -33,11 +35,13 @@ impl Service {
             self.dequeue(cx.shared);
             return self.action.is_some() && self.tasks.all().is_empty();
         };
+        // Update the records of secrets, and request a restart if tasks have an outdated value.
         self.record_secret_versions(false, cx);
         self.review_secrets(cx);
         if self.has_old_secret(&cx.shared.secrets) {
             cx.shared.with_old_secrets.insert(self.id.clone());
         }
+        // Only a held rolling update sets this flag again, to launch from the previous version.
         self.is_refilling = false;
         let app = &*active.app;
         let is_finished = if app.every_agent && app.instances > 0 {
@@ -56,8 +60,12 @@ impl Service {
         move |class| class.must_move || (class.is_outdated && is_restart)
     }
 
-    /// [`Self::converge`] for an app with a number of instances, as opposed to an every-agent app.
-    /// Returns whether the app has reached its goal.
+    /// Converges an app that has a number of instances, as opposed to one task on every agent.
+    /// Kills surplus and old tasks within the upgrade strategy, and sets `self.missing` to the
+    /// number of tasks to launch now. Returns whether enough tasks are ready, and none remains to
+    /// be stopped.
+    ///
+    /// A task is *old* if it is to be replaced, and *kept* otherwise.
     fn converge_instances(&mut self, app: &App, cx: &mut Context<'_>) -> bool {
         let wanted = self.wanted();
         let is_old = self.old_task_filter();
@@ -65,6 +73,7 @@ impl Service {
         let capacity = limits.capacity;
         let mut min_healthy = limits.min_healthy;
         if self.is_held() {
+            // The rolling update is paused or waits for a promotion, so it cannot finish yet.
             self.converge_held(app, min_healthy, cx);
             return false;
         }
@@ -73,6 +82,7 @@ impl Service {
             min_healthy = self.min_ready_during_moves(min_healthy, capacity);
         }
         let is_kept = |class: Class| class.is_instance() && !is_old(class);
+        // Kill nothing until reconciliation has shown which tasks still run.
         if cx.shared.is_reconciled {
             let surplus = self.tasks.count(is_kept).saturating_sub(wanted);
             self.kill_surplus(surplus, is_kept, app, cx);
@@ -84,6 +94,7 @@ impl Service {
         let pending = self
             .tasks
             .count(|c| is_kept(c) && c.condition != Condition::Ready);
+        // A paused deployment does not scale up beyond the previous number of instances.
         let goal = self.paused_at().map_or(wanted, |limit| limit.min(wanted));
         self.missing = goal.saturating_sub(kept);
         // While tasks are replaced, or if a task must not overlap with its predecessor, stopping
@@ -109,8 +120,9 @@ impl Service {
         has_enough_ready && !has_leftovers
     }
 
-    /// Returns how many tasks must stay ready while tasks are replaced. A requested move is not
-    /// urgent, so all instances stay ready if the upgrade strategy allows an extra task.
+    /// Returns how many tasks must stay ready while tasks are replaced: normally `min_healthy`. A
+    /// move to another agent that a user requested is not urgent, so during such a move all
+    /// instances stay ready, provided that `capacity` allows an extra task.
     pub(super) fn min_ready_during_moves(&self, min_healthy: usize, capacity: usize) -> usize {
         if !self.moves.is_empty() && capacity > self.wanted() {
             self.wanted()
@@ -142,7 +154,8 @@ impl Service {
         order: KillSelection,
         cx: &mut Context<'_>,
     ) {
-        // Kill nothing while a replacement could not start.
+        // Kill nothing while a replacement could not start: a secret or its data is missing, or a
+        // reservation has yet to grow.
         if !self.can_start(cx.shared) || !self.undersized_reservations().is_empty() {
             return;
         }
@@ -218,8 +231,10 @@ impl Service {
         }
     }
 
-    /// Chooses up to `count` tasks to kill from the least useful class that `filter` accepts. Each
-    /// is taken from the `GROUP_BY` group that has the most tasks at that point.
+    /// Chooses up to `count` tasks to kill in a scale-down, so that the groups of the app's
+    /// `GROUP_BY` constraints (such as racks) stay balanced. The candidates are the tasks of the
+    /// least useful class that `filter` accepts. Each choice comes from the group that has the most
+    /// instances left, and `order` breaks ties.
     fn most_crowded(
         &self,
         count: usize,
@@ -232,6 +247,7 @@ impl Service {
         let Some(members) = self.tasks.least_useful(filter) else {
             return Vec::new();
         };
+        // Count the instances in each group.
         let mut census = empty_census(&active.app);
         let all = self.tasks.all().values();
         for task in all.filter(|task| Class::of(task).is_instance()) {
@@ -239,6 +255,7 @@ impl Service {
         }
         let members = members.iter().filter_map(|(_, id)| self.tasks.get(id));
         let mut tasks: Vec<&Arc<Task>> = members.collect();
+        // Order the candidates so that the one to kill first is last.
         if order == KillSelection::OldestFirst {
             tasks.reverse();
         }

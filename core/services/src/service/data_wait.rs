@@ -28,8 +28,8 @@ pub enum DataHold {
 }
 
 impl DataHold {
-    /// Returns when the hold started, and an explanation for users. `None` if the app was simply
-    /// removed.
+    /// Returns since when this hold has kept `app` from launching tasks, and a message that tells
+    /// users why and what to do. `None` if the app was simply removed.
     pub fn explain(&self, app: &PathId) -> Option<(Wall, String)> {
         match self {
             DataHold::Removed => None,
@@ -56,7 +56,8 @@ impl DataHold {
 }
 
 impl Service {
-    /// Sets or clears the hold. Offers are requested again when a hold starts or ends.
+    /// Sets or clears the reason for which the app must not launch tasks on its volumes. Offers are
+    /// requested again when a hold starts or ends.
     pub fn set_data_hold(&mut self, hold: Option<DataHold>) {
         if self.data_hold.is_some() != hold.is_some() {
             self.is_woken = true;
@@ -64,7 +65,9 @@ impl Service {
         self.data_hold = hold;
     }
 
-    /// Returns the agents whose idle volumes the app is waiting to be offered.
+    /// Returns the agents that have not offered a volume on which a missing task must be launched,
+    /// so that the scheduler can ask the master about their state. Empty during a backoff. An agent
+    /// that did offer the volume, but lacks free resources, is left out.
     pub fn awaited_agents(&self, now: Now) -> Vec<Arc<Agent>> {
         if self.missing == 0 || !self.delay_left(now).is_zero() {
             return Vec::new();
@@ -109,7 +112,9 @@ impl Service {
         })
     }
 
-    /// The volumes of the instances that should run.
+    /// Returns the key and agent of each volume that the app needs: the idle ones on which missing
+    /// tasks will start, and those of existing tasks. The volume of a task that is killed by a
+    /// scale-down or by the app's removal is not needed.
     fn needed_volumes(&self) -> Vec<(Arc<str>, Arc<Agent>)> {
         let mut needed = self.next_idle();
         for task in self.tasks.all().values() {

@@ -70,7 +70,8 @@ impl Shared {
         }
     }
 
-    /// Registers a load balancer, or renews its registration. Returns whether it is new.
+    /// Registers a load balancer, or renews its registration, until [`CONFIRMATION_TIMEOUT`] from
+    /// now. Returns whether it is new.
     fn renew(&mut self, name: &str, now: Now) -> bool {
         let timer = Timer::Balancer(name.into());
         self.timers.set(timer, now.mono + CONFIRMATION_TIMEOUT);
@@ -86,7 +87,9 @@ impl Shared {
         let mut at = now.mono;
         if task.reported == TaskState::Running && !task.definition.app.ports.is_empty() {
             at = at + self.config.drain;
-            // Load balancers do not see the tasks of a removed app, so they cannot confirm them.
+            // Also wait until every load balancer confirms that it has removed the task. The last
+            // confirmation ends that wait early. Load balancers do not see the tasks of a removed
+            // app, so they cannot confirm those.
             if !self.balancers.names.is_empty() && task.kill != Some(KillCause::Removed) {
                 at = at + CONFIRMATION_TIMEOUT;
                 let names = self.balancers.names.iter().cloned().collect();
@@ -98,7 +101,9 @@ impl Shared {
             .add(task.id.clone(), Some(task.agent.id.clone()), at);
     }
 
-    /// See [`crate::Request::Balancer`].
+    /// Handles [`crate::Request::Balancer`]: registers the load balancer `name` or renews its
+    /// registration, and records that it no longer sends requests to the tasks in `removed`, whose
+    /// kills wait for that. Fails for an invalid name, or if too many are registered.
     pub fn on_balancer(
         &mut self,
         name: &str,
@@ -134,8 +139,9 @@ impl Shared {
         }
     }
 
-    /// Records that a load balancer has removed a task. After the last confirmation, the kill is
-    /// sent once the drain time has passed.
+    /// Records that the load balancer `name` no longer sends requests to a task that is being
+    /// killed. Once all load balancers have confirmed that, the kill no longer waits for its
+    /// timeout, and is sent one drain time from now.
     fn confirm(&mut self, name: &str, task_id: &TaskId, now: Now) {
         let unconfirmed = &mut self.balancers.unconfirmed;
         let Some((_, names)) = unconfirmed.get_mut(task_id) else {

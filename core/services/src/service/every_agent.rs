@@ -21,8 +21,10 @@ use tepui_core::wire;
 const DISCOVERY: Duration = Duration::from_secs(1);
 
 impl Service {
-    /// [`Self::converge`] for an every-agent app. Returns whether the deployment's action is
-    /// finished.
+    /// Converges an app that runs one task on every agent: kills tasks that are misplaced or old,
+    /// and sets `self.missing` to the number of *vacant* agents, whose old task has stopped and has
+    /// no replacement yet. Returns whether the deployment's action is finished: all agents have had
+    /// time to send offers, and all tasks are up to date and ready.
     pub(super) fn converge_every_agent(&mut self, app: &App, cx: &mut Context<'_>) -> bool {
         let is_old = self.old_task_filter();
         let order = app.kill_selection;
@@ -40,6 +42,8 @@ impl Service {
         let Some((_, since)) = self.action else {
             return false;
         };
+        // While a deployment waits, review the app periodically: nothing else signals that the time
+        // for discovering agents, or the wait for a vacant agent, has passed.
         let timer = Timer::Vacancies(self.id.clone());
         if cx.shared.timers.at(&timer).is_none() {
             cx.set_timer(timer, DISCOVERY);
@@ -59,16 +63,17 @@ impl Service {
         format!("{VACANCY}{}@{agent_id}", self.id)
     }
 
-    /// Marks the agent of a removed task as vacant, if this is an every-agent app in a rolling
-    /// update.
+    /// Marks the agent of a task that has just ended as *vacant*, if the app runs on every agent
+    /// and is in a rolling update. The update then waits for a replacement on that agent, until the
+    /// launch timeout. An agent that is unreachable or fails the constraints is not waited for.
     pub(super) fn record_vacancy(&mut self, task: &Task, cx: &mut Context<'_>) {
-        let is_everywhere = self
+        let is_every_agent = self
             .active
             .as_ref()
             .is_some_and(|definition| definition.app.every_agent);
-        let is_upgraded = is_everywhere && self.action() == Some(ActionKind::Restart);
+        let is_rolling_update = is_every_agent && self.action() == Some(ActionKind::Restart);
         let agent = &task.agent;
-        if !is_upgraded || task.unreachable_since.is_some() {
+        if !is_rolling_update || task.unreachable_since.is_some() {
             return;
         }
         if self.census().is_some_and(|census| census.admits(agent)) {
@@ -83,7 +88,8 @@ impl Service {
         self.vacancies.contains_key(agent_id)
     }
 
-    /// Extends the timeout of a vacant agent, because it is still sending offers.
+    /// Restarts the timeout for which a rolling update waits to launch a replacement task on this
+    /// agent. Call this when the agent sends an offer, which shows that it is still there.
     pub(super) fn renew_vacancy(&mut self, agent_id: &AgentId, cx: &Context<'_>) {
         if let Some(end) = self.vacancies.get_mut(agent_id) {
             *end = cx.now.mono + cx.shared.config.launch_timeout;
@@ -96,13 +102,14 @@ impl Service {
         }
     }
 
-    /// Stops waiting for vacant agents that have timed out, or that no longer satisfy the
-    /// constraints.
+    /// Stops a rolling update of an every-agent app from waiting for *vacant* agents (whose old
+    /// task has no replacement yet) that have timed out, or no longer satisfy the constraints.
     pub fn expire_vacancies(&mut self, cx: &mut Context<'_>) {
-        let is_ruled_out = |agent_id: &AgentId| {
-            let both = self.tasks.census().zip(cx.shared.pool.agent(agent_id));
-            both.is_some_and(|(census, agent)| !census.admits(agent))
-        };
+        let is_ruled_out =
+            |agent_id: &AgentId| match (self.tasks.census(), cx.shared.pool.agent(agent_id)) {
+                (Some(census), Some(agent)) => !census.admits(agent),
+                _ => false,
+            };
         let all = self.vacancies.iter();
         let expired: Vec<AgentId> = all
             .filter(|(id, end)| **end <= cx.now.mono || is_ruled_out(id))
@@ -113,6 +120,7 @@ impl Service {
         }
     }
 
+    /// Stops waiting for replacement tasks on any agent, and deletes the stored records of that.
     pub(super) fn clear_vacancies(&mut self, cx: &mut Context<'_>) {
         for agent_id in core::mem::take(&mut self.vacancies).into_keys() {
             cx.step.delete(self.vacancy_key(&agent_id));

@@ -25,18 +25,20 @@ fn is_abandoned(class: Class) -> bool {
 }
 
 impl Service {
-    /// Whether a rolling update is waiting for approval. While it is, outdated tasks keep running,
+    /// Whether the app's rolling update is *held*, which means that it waits for approval: it is
+    /// paused, or its canaries are not promoted yet. While it is held, outdated tasks keep running,
     /// and are relaunched if they exit.
     pub fn is_held(&self) -> bool {
         match self.action() {
             Some(ActionKind::Restart) => self.is_paused() || self.canaries() > 0,
             Some(_) => false,
+            // A rolling update that lost its deployment before its approval stays held.
             None => self.wanted() > 0 && self.fallback().is_some(),
         }
     }
 
-    /// Returns the previous version if missing tasks are currently launched from it, because a
-    /// rolling update is held.
+    /// Returns the previous version if the next tasks are to be launched from it, to replace lost
+    /// tasks while a rolling update waits for approval. `None` if they use the active version.
     pub fn refill_version(&self) -> Option<&Arc<Definition>> {
         if self.is_refilling && self.is_held() {
             self.fallback()
@@ -45,13 +47,15 @@ impl Service {
         }
     }
 
-    /// [`Self::converge`] for an app whose rolling update is held.
+    /// Converges an app whose rolling update is held (paused, or not promoted yet): kills the tasks
+    /// that must go even so, and decides how many tasks to launch from which version. Nothing is
+    /// killed until reconciliation has shown which tasks still run.
     pub(super) fn converge_held(&mut self, app: &App, min_healthy: usize, cx: &mut Context<'_>) {
         if cx.shared.is_reconciled {
             self.kill_replaced_while_held(app, min_healthy, cx);
             self.kill_surplus_while_held(app, min_healthy, cx);
         }
-        self.count_missing_while_held(app, min_healthy, cx.now);
+        self.plan_launches_while_held(app, min_healthy, cx.now);
     }
 
     /// How many tasks the new version should have while its rolling update is held: its canaries,
@@ -60,7 +64,7 @@ impl Service {
         let canaries = if self.is_paused() { 0 } else { self.canaries() };
         // Idle volumes that the new version has used count too. It may have changed their data, so
         // they do not go back to the old version.
-        let current = self.tasks.count(is_new) + self.upgraded_idle();
+        let current = self.tasks.count(is_new) + self.upgraded_idle_count();
         canaries.max(current).min(self.wanted())
     }
 
@@ -77,8 +81,10 @@ impl Service {
         move |class| is_outdated(class) && !(class.is_abandoned && replaces_abandoned)
     }
 
-    /// Kills the tasks that are replaced even during a hold: those that must move, abandoned ones,
-    /// and old ones whose slots the canaries need.
+    /// Kills the tasks that are replaced even while a rolling update waits for approval: those that
+    /// must move to another agent, those of an earlier version that was never approved
+    /// ("abandoned"), and as many old ones as the canaries need slots. At least `min_healthy` tasks
+    /// remain.
     fn kill_replaced_while_held(&mut self, app: &App, min_healthy: usize, cx: &mut Context<'_>) {
         let order = app.kill_selection;
         let capacity = app.upgrade.capacity(self.wanted());
@@ -87,6 +93,7 @@ impl Service {
         if self.replaces_abandoned(app) {
             self.kill_replaced(is_abandoned, usize::MAX, min_healthy, order, cx);
         }
+        // No canaries are launched during a pause, or without a deployment.
         if self.is_paused() || self.action.is_none() {
             return;
         }
@@ -97,7 +104,9 @@ impl Service {
         self.kill_replaced(is_staying, excess, min_healthy, order, cx);
     }
 
-    /// Scales down during a held rolling update, without raising the share of the new version.
+    /// Kills surplus tasks while a rolling update waits for approval, for example after a
+    /// scale-down. First each version is limited to the wanted number on its own. If both together
+    /// are still too many, tasks of the new version go, so that its share does not rise.
     fn kill_surplus_while_held(&mut self, app: &App, min_healthy: usize, cx: &mut Context<'_>) {
         let wanted = self.wanted();
         let is_staying = self.staying_task_filter(app);
@@ -131,9 +140,10 @@ impl Service {
         self.kill_some(surplus.min(spare), is_new, order, KillCause::Scaled, cx);
     }
 
-    /// Decides how many tasks to launch during a hold, and from which version. Replacing lost tasks
-    /// of the previous version normally comes before the canaries.
-    fn count_missing_while_held(&mut self, app: &App, min_healthy: usize, now: Now) {
+    /// Decides what to launch while a rolling update waits for approval. Sets `self.missing` to the
+    /// number of tasks, and `self.is_refilling` if they replace lost tasks of the previous version.
+    /// Otherwise they are canaries of the new version. Lost tasks normally come first.
+    fn plan_launches_while_held(&mut self, app: &App, min_healthy: usize, now: Now) {
         let wanted = self.wanted();
         let capacity = app.upgrade.capacity(wanted);
         let goal = self.new_version_target();
@@ -143,13 +153,14 @@ impl Service {
             Some(_) => self.new_ready_count(),
             None => new,
         };
+        // The previous version provides the instances that the new one does not cover.
         let old_goal = wanted.saturating_sub(covered).min(capacity - goal);
         let lost = old_goal.saturating_sub(self.tasks.count(self.staying_task_filter(app)));
         let taken = self.tasks.count(|c| c.condition != Condition::Inactive);
         let slots = self.task_limit(min_healthy, capacity).saturating_sub(taken);
         let missing_canaries = goal.saturating_sub(new);
         // Idle volumes that the new version has used are not available to the old version.
-        let mut slots_for_lost = slots.saturating_sub(self.upgraded_idle());
+        let mut slots_for_lost = slots.saturating_sub(self.upgraded_idle_count());
         self.is_refilling = lost > 0;
         // Abandoned tasks stay until their replacements are ready. If those never are, both
         // together would use up the slots that the canaries need.
@@ -171,9 +182,10 @@ impl Service {
         };
     }
 
-    /// Returns how many tasks may exist. If both limits are equal and no task is about to stop or
-    /// become ready, one more is allowed, as in a normal rolling update. Starting old tasks are
-    /// ignored, because they may never become ready.
+    /// Returns how many tasks may exist while a rolling update waits for approval: normally
+    /// `capacity`. If that equals `min_healthy` and no task is about to stop or become ready, no
+    /// task could be replaced, so one more is allowed. Starting tasks of the old version do not
+    /// count as about to become ready, because they may never be.
     fn task_limit(&self, min_healthy: usize, capacity: usize) -> usize {
         let is_pending = |c: Class| match c.condition {
             Condition::Ending => true,

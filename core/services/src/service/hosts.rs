@@ -63,6 +63,8 @@ pub fn is_same_host(one: &Agent, other: &Agent) -> bool {
 }
 
 impl Hosts {
+    /// Loads the stored records of absent agents, and of cloned agents that have a copy of a
+    /// volume.
     pub fn restore(entries: &Entries) -> Result<Hosts, DecodeError> {
         let mut hosts = Hosts::default();
         for (name, bytes) in keys::with_prefix(entries, ABSENT) {
@@ -104,6 +106,7 @@ impl Hosts {
     }
 
     /// Records that an agent is absent. Returns false if it was already absent for the same reason.
+    /// Also clears the mark that the agent is registered but withholds a volume.
     pub fn set_absent(&mut self, agent_id: &AgentId, absence: Absence, step: &mut Writes) -> bool {
         self.withholding.remove(agent_id);
         if self
@@ -127,7 +130,9 @@ impl Hosts {
         self.withholding.remove(agent_id);
     }
 
-    /// Records that `agent` offers a volume that stays assigned to the agent `home`.
+    /// Records that `agent` offers a volume that stays assigned to the agent `home`. It is either
+    /// the same host under a new id or a clone, which the state of `home` will show later.
+    /// `has_moved` says whether the two agents have different addresses.
     pub fn record_duplicate(
         &mut self,
         volume: &Arc<str>,
@@ -161,14 +166,16 @@ impl Hosts {
     }
 
     /// Handles a status from the agent itself. It proves that the agent is alive, so other agents
-    /// that offer its volumes are marked as clones.
+    /// that offer its volumes are marked as clones. One that appeared only just now is not marked,
+    /// because the status may have been sent before.
     pub fn on_sign_of_life(&mut self, agent_id: &AgentId, now: Time, step: &mut Writes) {
         let is_copy = |duplicate: &Duplicate| duplicate.first_seen + STATUS_DELAY_MAX <= now;
         self.mark_copies(agent_id, is_copy, step);
     }
 
-    /// Handles a probe that shows the agent as registered. Agents at other addresses that have
-    /// offered its volumes for a long time are marked as clones.
+    /// Handles the master's answer that an agent is still registered. Records the agent as present,
+    /// and as withholding its volume until it offers that. Agents at other addresses that have
+    /// offered its volumes for longer than a dead agent stays registered are marked as clones.
     pub fn on_registered(&mut self, agent_id: &AgentId, now: Time, step: &mut Writes) {
         self.set_present(agent_id, step);
         self.withholding.insert(agent_id.clone());
@@ -200,8 +207,9 @@ impl Hosts {
         }
     }
 
-    /// Stores that `agent` is a clone, which must not take over the volume until a user sets the
-    /// volume aside.
+    /// Stores that `agent` is a clone of the volume's host. Its copy of the data may be old, so it
+    /// must not take over the volume until a user sets the volume aside. Only the newest
+    /// [`COPIES_MAX`] clones of a volume are remembered.
     pub fn mark_copy(&mut self, volume: &Arc<str>, agent: &Arc<Agent>, step: &mut Writes) {
         if self.is_copy(volume, agent) {
             return;
@@ -238,7 +246,8 @@ impl Hosts {
         text.starts_with(PROBE_PREFIX) && !text.contains('.')
     }
 
-    /// Returns the task id to reconcile in order to learn an agent's state. The id is reused until
+    /// Returns a made-up task id for learning an agent's state: the master's answer to reconciling
+    /// that id shows whether the agent is registered, unreachable or gone. The id is reused until
     /// it gets a final answer.
     pub fn probe(&mut self, agent_id: &AgentId, term: u64) -> TaskId {
         let serial = &mut self.probe_serial;
@@ -250,9 +259,10 @@ impl Hosts {
         probe.clone()
     }
 
-    /// Handles the answer to a probe, and returns whether it is the agent's current probe. The
-    /// master repeats a final answer even after the agent's state has changed, so the next probe
-    /// then needs a new id.
+    /// Handles the master's answer about the made-up task `probe`, which was reconciled to learn an
+    /// agent's state. Returns false if the answer is for an earlier probe and must be ignored. A
+    /// final answer retires the id, because the master would repeat that answer even after the
+    /// agent's state has changed.
     pub fn on_answer(&mut self, agent_id: &AgentId, probe: &TaskId, is_final: bool) -> bool {
         let is_current = self.probes.get(agent_id) == Some(probe);
         if is_current && is_final {
@@ -268,12 +278,14 @@ impl Hosts {
             && self.probes.is_empty()
     }
 
-    /// Drops all records except those about `volumes` and their agents.
+    /// Drops the records about volumes and agents that are no longer in use. `volumes` maps the key
+    /// of each remaining volume to its agent.
     pub fn retain(&mut self, volumes: &BTreeMap<Arc<str>, AgentId>, step: &mut Writes) {
         let agents: BTreeSet<&AgentId> = volumes.values().collect();
         self.withholding.retain(|id| agents.contains(id));
         self.probes.retain(|id, _| agents.contains(id));
         let unused = self.absent.keys().filter(|id| !agents.contains(id));
+        // Marking an agent as present deletes the record of its absence.
         for agent_id in unused.cloned().collect::<Vec<_>>() {
             self.set_present(&agent_id, step);
         }

@@ -36,19 +36,25 @@ impl Service {
         self.has_its_secrets(&shared.secrets) && self.data_hold.is_none()
     }
 
-    /// Adds the app to the queue for offers or removes it, and revives offers if necessary. Call
-    /// this after `missing` was computed.
+    /// Adds the app to the queue of apps that wait for offers, or removes it, and asks the master
+    /// for new offers if declined ones may fit now. `active` is the version to launch. Call this
+    /// after `self.missing` was computed.
+    ///
+    /// An app needs offers if tasks are missing, if it runs on every agent, if it looks for the
+    /// volume of an unreachable task, or if a reservation must grow.
     pub(super) fn update_queue(&mut self, active: &Definition, cx: &mut Context<'_>) {
         let is_woken = core::mem::take(&mut self.is_woken);
-        let is_everywhere = active.app.every_agent && active.app.instances > 0;
+        let is_every_agent = active.app.every_agent && active.app.instances > 0;
         // The volume of an unreachable task may be offered under another agent id.
         let seeks_volume = active.app.is_resident() && self.tasks.unreachable() > 0;
         let seeks_capacity = !self.undersized_reservations().is_empty();
-        if self.missing == 0 && !is_everywhere && !seeks_volume && !seeks_capacity {
+        if self.missing == 0 && !is_every_agent && !seeks_volume && !seeks_capacity {
             self.dequeue(cx.shared);
             return;
         }
         let config = active.last_config_change_at;
+        // The entry caches the resources that a task needs, so a new configuration needs a new
+        // entry.
         if self
             .queued
             .as_ref()
@@ -71,16 +77,16 @@ impl Service {
                 short_since: None,
             })
         });
-        let place = (queued.since, self.id.clone());
+        let queue_key = (queued.since, self.id.clone());
         let has_grown = self.missing > queued.requested;
         queued.requested = self.missing;
         // During a backoff, leave the offers to other apps, unless they are needed to keep
         // vacancies from expiring.
         if !can_start || (is_delayed && self.vacancies.is_empty()) {
-            cx.shared.queue.remove(&place);
+            cx.shared.queue.remove(&queue_key);
             return;
         }
-        let is_added = cx.shared.queue.insert(place);
+        let is_added = cx.shared.queue.insert(queue_key);
         if is_added || is_new || is_woken || has_grown {
             cx.shared.pool.wake();
         }
@@ -92,7 +98,8 @@ impl Service {
         }
     }
 
-    /// Launches as many missing tasks as fit on `offers`, which must be in the pool. Returns
+    /// Launches as many missing tasks as fit on `offers`, which must be in the pool: first on the
+    /// app's idle volumes, then on the target agents of requested moves, then anywhere. Returns
     /// whether it launched a task or enlarged a reservation, in which case the app must converge
     /// again.
     pub fn place(&mut self, offers: &[Arc<Offer>], cx: &mut Context<'_>) -> bool {
@@ -111,25 +118,27 @@ impl Service {
         let Some(mut queued) = self.queued.take() else {
             return false;
         };
+        // Each launch spends one unit of the step's budget, which shows whether any happened.
         let before = *cx.budget;
-        let is_enlarged = self.enlarge(&queued.needs, cx);
-        let pinned = self.relaunch(&active, &queued.needs, cx);
+        let is_enlarged = self.enlarge_reservations(&queued.needs, cx);
+        let on_volumes = self.relaunch(&active, &queued.needs, cx);
         let mut count = if active.app.every_agent {
             offers.len()
         } else {
-            self.missing - pinned
+            self.missing - on_volumes
         };
         // Replacements for moved tasks go to their target agents first. All other tasks may go to
         // any agent that no task is leaving.
-        let sources = self.sources();
+        let sources = self.move_sources();
         let mut awaited = 0;
-        for (task_id, target) in self.targets() {
+        for (task_id, target) in self.move_targets() {
             let is_offered = count > 0 && offers.iter().any(|offer| offer.agent_id == target);
             let is_target = |agent: &Agent| agent.id == target;
             if is_offered && self.launch_on(&is_target, 1, &active, &mut queued, cx) > 0 {
                 self.reach_target(&task_id);
                 count -= 1;
             } else if !sources.is_empty() {
+                // Hold this replacement back until its target agent sends an offer.
                 awaited += 1;
             }
         }
@@ -152,19 +161,21 @@ impl Service {
         queued: &mut Queued,
         cx: &mut Context<'_>,
     ) -> usize {
+        // Each launch spends one unit of the step's budget, so the difference is their number.
         let before = *cx.budget;
         let demand = Demand {
             exclude: &|agent| (!is_allowed(agent)).then_some(Reason::UnfulfilledConstraint),
             ..Demand::new(&queued.needs, count.min(before))
         };
-        let mut previous = self.census_of_outdated(definition);
+        let mut outdated_census = self.census_of_outdated(definition);
         let pool = &mut cx.shared.pool;
         let placements = match cx.shared.prescribed.get_mut(&self.id) {
+            // The simulator has prescribed the agents, regardless of the constraints.
             Some(agents) if !agents.is_empty() => Some(pool.place_on(&demand, agents)),
-            _ => previous
+            _ => outdated_census
                 .as_mut()
                 .or_else(|| self.census())
-                .map(|all| pool.place(cx.now, &demand, all, &mut queued.waiting)),
+                .map(|census| pool.place(cx.now, &demand, census, &mut queued.waiting)),
         };
         for placement in placements.into_iter().flatten() {
             if cx.shared.pool.is_spent() {
@@ -189,8 +200,10 @@ impl Service {
         before - *cx.budget
     }
 
-    /// Returns the constraint counts for launching an outdated version, which has its own
-    /// constraints and counts only outdated tasks. `None` if the app's normal counts apply.
+    /// Returns the counts of tasks per agent (the census) against which constraints are checked
+    /// when a task of an outdated version is launched, as during a held rolling update. That
+    /// version has its own constraints, which count only the outdated tasks. Returns `None` if the
+    /// app's normal census applies.
     fn census_of_outdated(&self, definition: &Definition) -> Option<Census> {
         if !self.outdates(definition) || definition.app.is_resident() {
             return None;
@@ -198,12 +211,17 @@ impl Service {
         let mut census = empty_census(&definition.app);
         let tasks = self.tasks.all().values();
         let counted = tasks.filter(|task| task.is_outdated && !task.is_inactive);
-        counted.for_each(|task| census.add(&task.agent));
+        for task in counted {
+            census.add(&task.agent);
+        }
         Some(census)
     }
 
-    /// Launches tasks on the app's idle reservations. Returns how many of the missing tasks belong
-    /// on such reservations, whether or not they were launched.
+    /// Launches missing tasks on the app's idle reservations, so that they get their existing
+    /// volumes. A reservation is used if its agent matches the constraints, and it is offered and
+    /// can be resized to `needs`. Returns how many of the missing tasks belong on such
+    /// reservations, whether or not they were launched, so that the caller does not place them
+    /// elsewhere.
     fn relaunch(&mut self, active: &Arc<Definition>, needs: &Needs, cx: &mut Context<'_>) -> usize {
         let idle = self.next_idle();
         for (key, agent) in &idle {
@@ -234,8 +252,8 @@ impl Service {
         TaskId::new(&text).expect("an app's id and a UUID form a valid task id")
     }
 
-    /// Launches one task at `placement`. The task is stored in the same step, so it never runs
-    /// without a record.
+    /// Launches one task or pod instance at `placement`, on the volumes of `reservation` if given.
+    /// The task is stored in the same step, so it never runs without a record.
     fn launch(
         &mut self,
         task_id: TaskId,
@@ -276,8 +294,10 @@ impl Service {
         if let Some(key) = &task.reservation {
             self.use_reservation(key, &task, &placement.resources, cx);
         }
+        // A rolling update of an every-agent app may be waiting for this launch on the agent.
         self.remove_vacancy(&task.agent.id, cx);
         self.add_task(Arc::clone(&task), cx.now, cx.shared);
+        // These labels select previous values of secrets, after a rollback.
         let pins = self.secret_pins(definition, &cx.shared.secrets);
         if let Some(mut group) = pod::group(&task, &cx.shared.config) {
             for member in &mut group.members {

@@ -24,7 +24,8 @@ enum Stage {
 }
 
 impl Service {
-    /// Adds a new or a stored task.
+    /// Adds a new or restored task to the app and to the index of tasks by agent, and sets its
+    /// timer. Does not store it.
     pub(super) fn add_task(&mut self, task: Arc<Task>, now: Now, shared: &mut Shared) {
         let on_agent = shared.by_agent.entry(task.agent.id.clone()).or_default();
         on_agent.insert(task.id.clone());
@@ -43,7 +44,9 @@ impl Service {
         self.add_task(task, now, shared);
     }
 
-    /// Handles a status of one of this app's tasks.
+    /// Applies a status from Mesos to one of this app's tasks: removes the task if it has ended,
+    /// and otherwise records its state, IP addresses, check result and health. Ignores unknown
+    /// tasks.
     pub fn on_status(&mut self, status: &TaskStatus, cx: &mut Context<'_>) {
         use TaskState as S;
         let Some(before) = self.tasks.get(&status.task_id).cloned() else {
@@ -95,8 +98,9 @@ impl Service {
         }
     }
 
-    /// Reacts to a new state or address of a live task: updates its timers, checks and reservation,
-    /// and emits an event.
+    /// Reacts to a new state or address of a live task, which was `before` and is now `task`:
+    /// updates its timers, checks and reservation, and emits an event if users can see a
+    /// difference.
     fn on_change(&mut self, before: &Task, task: Arc<Task>, message: &str, cx: &mut Context<'_>) {
         // One launch timeout covers both `Staging` and `Starting`, so it is not restarted between
         // them.
@@ -107,6 +111,7 @@ impl Service {
             self.start_checks(&task, cx.now, cx.shared);
         }
         if task.unreachable_since.is_some() {
+            // Apps must not wait for offers from an unreachable agent.
             cx.shared.pool.forget(&task.agent.id);
         } else if task.kill.is_some() {
             // Kills are not retried while a task is unreachable, so schedule the kill again.
@@ -119,7 +124,7 @@ impl Service {
         }
         // A task that returns after it was replaced may now break a constraint.
         if before.is_inactive && !task.is_inactive && self.is_contested(&task) {
-            self.find_misplaced(cx);
+            self.mark_misplaced(cx);
         }
         if task.state() != before.state() || task.ip_addresses != before.ip_addresses {
             let message = message.into();
@@ -127,8 +132,9 @@ impl Service {
         }
     }
 
-    /// Handles a terminal status: removes the task, records a failure if there was one, and starts
-    /// the backoff if the exit was unexpected.
+    /// Handles the status with which a task has ended: removes the task, records a failure for
+    /// users if it crashed, was unhealthy or did not start in time, and delays the next launch
+    /// (backoff) if the app itself caused the exit.
     fn on_end(&mut self, status: &TaskStatus, cx: &mut Context<'_>) {
         use TaskState as S;
         let Some(task) = self.remove_task(&status.task_id, status.state, cx) else {
@@ -143,6 +149,7 @@ impl Service {
                 status.reason,
                 Some(Reason::AgentDraining | Reason::AgentRemoved)
             );
+        // The agent has left, so a rolling update must not wait to launch a replacement there.
         if has_left {
             self.remove_vacancy(&task.agent.id, cx);
         }
@@ -204,7 +211,9 @@ impl Service {
         }
     }
 
-    /// Removes a task with its timers and references, and returns it in the final `state`.
+    /// Removes a task that has ended from the app and from storage, with its timers, checks and
+    /// index entries, and frees its reservation for the next task. Returns the task in the final
+    /// `state`, or `None` if it is unknown. The caller emits the event.
     fn remove_task(
         &mut self,
         task_id: &TaskId,
@@ -234,7 +243,8 @@ impl Service {
         Some(task)
     }
 
-    /// Marks a task as being killed, and schedules the kill for after draining. Returns the task.
+    /// Marks a task as being killed for `cause`, stops its checks, and schedules the kill for after
+    /// load balancers have drained it. Returns the updated task, or `None` if it is unknown.
     pub fn kill(
         &mut self,
         task_id: &TaskId,
@@ -242,7 +252,8 @@ impl Service {
         cx: &mut Context<'_>,
     ) -> Option<Arc<Task>> {
         let before = Arc::clone(self.tasks.get(task_id)?);
-        // A task that is already being killed keeps its cause, unless only the new cause is final.
+        // A task that is already being killed keeps its first cause, unless only the new cause is
+        // final. A final cause, such as a scale-down, lets the scheduler drop an unreachable task.
         if let Some(first) = before.kill
             && (is_final(first) || !is_final(cause))
         {
@@ -279,8 +290,10 @@ impl Service {
         }
     }
 
-    /// Returns what happens next to an unreachable task, and after how long. `None` if the task is
-    /// reachable, or is never replaced.
+    /// Returns what happens next to an unreachable task, and after how long. By the app's
+    /// unreachable strategy, it is first deactivated (a replacement starts) and later expunged
+    /// (forgotten). A task that is no longer wanted is expunged at once. Returns `None` if the task
+    /// is reachable, or is never replaced.
     fn next_stage(&self, task: &Task, now: Now) -> Option<(Stage, Duration)> {
         let passed = elapsed(task.unreachable_since?, now);
         // A kill cannot reach the task. If it returns, it is killed as an unknown task.
@@ -313,7 +326,10 @@ impl Service {
         })
     }
 
-    /// Handles the timer from [`Self::set_deadline`].
+    /// Handles a task's timer from [`Self::set_deadline`], whose meaning depends on the task's
+    /// state. A starting task has missed its launch timeout, and is killed. A running task has
+    /// reached its minimum uptime. An unreachable task is deactivated (a replacement starts), or
+    /// later expunged (forgotten).
     pub fn on_task_timer(&mut self, task_id: &TaskId, cx: &mut Context<'_>) {
         let Some(task) = self.tasks.get(task_id) else {
             return;
@@ -346,8 +362,9 @@ impl Service {
         }
     }
 
-    /// Marks a task to be moved if its agent is due for maintenance, and unmarks it otherwise.
-    /// Returns whether the task can leave the agent without loss.
+    /// Marks a task to be moved to another agent if `is_due` says that maintenance of its agent is
+    /// near, and unmarks it otherwise. Returns whether the task can leave the agent without loss,
+    /// which a task with persistent volumes cannot.
     pub fn evacuate(&mut self, task_id: &TaskId, is_due: bool) -> bool {
         let Some(task) = self.tasks.get(task_id) else {
             return true;
@@ -356,6 +373,7 @@ impl Service {
         // The task of an every-agent app has nowhere to move, but stopping it loses nothing.
         let can_move = !app.is_resident() && !app.every_agent;
         let loses_nothing = app.every_agent;
+        // A move that a user requested uses the same mark, and must keep it.
         let is_due = is_due || self.moves.contains_key(task_id);
         if can_move && task.is_evacuating != is_due {
             self.tasks

@@ -117,6 +117,7 @@ pub struct Service {
 }
 
 impl Service {
+    /// Creates the state of an app that has no active version and no tasks yet.
     pub fn new(id: PathId) -> Service {
         Service {
             id,
@@ -167,7 +168,8 @@ impl Service {
         self.last_failure.as_ref()
     }
 
-    /// See [`crate::Services::lasting_state`].
+    /// Formats the parts of the app's state that must survive a failover, so that simulations can
+    /// compare them before and after one. See [`crate::Services::lasting_state`].
     pub fn lasting_state(&self) -> String {
         let active = self.active.as_ref().map(|definition| definition.version);
         let unapproved = self.unapproved.as_ref().map(|unapproved| {
@@ -186,7 +188,8 @@ impl Service {
         format!("{versions:?} {secrets:?} {scaling:?} {delay:?} {reservations:?} {vacant:?}")
     }
 
-    /// The references of this service to definitions in the archive.
+    /// Returns each version that this app keeps alive in the archive of definitions, once for each
+    /// reference: those of its tasks, the active version, and the last approved one.
     pub fn references(&self) -> impl Iterator<Item = Version> {
         let tasks = self.tasks.all().values().map(|task| &task.definition);
         let approved = self
@@ -209,7 +212,8 @@ impl Service {
         self.rollout_tracker = None;
     }
 
-    /// Ends the action, because it is finished or its deployment was cancelled.
+    /// Ends the action (such as a scale or restart) that a deployment was waiting for, because it
+    /// is finished or the deployment was cancelled.
     pub fn end_action(&mut self, cx: &mut Context<'_>) {
         // Resources that were reserved for the rolling update may be left over. A sweep releases
         // them.
@@ -220,8 +224,9 @@ impl Service {
         self.clear_vacancies(cx);
     }
 
-    /// Makes `definition` the version from which tasks are launched, and starts `action`. Tasks
-    /// that become outdated are only replaced if the action is `Restart`.
+    /// Makes `definition` the version from which tasks are launched, and starts the deployment's
+    /// `action`, if any. A `definition` of `None` means that the app was removed. Tasks that become
+    /// outdated are only replaced if the action is `Restart`.
     pub fn activate(
         &mut self,
         definition: Option<Arc<Definition>>,
@@ -230,6 +235,7 @@ impl Service {
     ) {
         self.action = action.map(|kind| (kind, cx.now.mono));
         self.rollout_tracker = None;
+        // Before the version changes, record whether the outgoing one has had a ready task.
         self.review_active_config(cx.now, &cx.shared.config);
         if let Some(after) = &definition {
             cx.archive.retain(&self.id, after.version);
@@ -256,8 +262,9 @@ impl Service {
         self.store(cx);
     }
 
-    /// Resets the state that belongs to the previous configuration, and recomputes which tasks are
-    /// outdated or misplaced.
+    /// Handles the activation of a version that launches different tasks than `before`. Emits the
+    /// events for changed health checks, resets the backoff and the cached placement state, and
+    /// recomputes which tasks are outdated or break a constraint.
     fn on_new_config(&mut self, before: Option<Arc<Definition>>, cx: &mut Context<'_>) {
         let has_checks = |definition: &Arc<Definition>| !definition.app.health_checks.is_empty();
         if let Some(before) = before.filter(has_checks) {
@@ -285,7 +292,7 @@ impl Service {
             self.tasks
                 .modify(&task_id, |task| task.is_outdated = is_outdated);
         }
-        self.find_misplaced(cx);
+        self.mark_misplaced(cx);
     }
 
     /// Whether tasks that were launched from `definition` must be replaced under the active
@@ -297,10 +304,11 @@ impl Service {
         !active.adopts(definition) || self.secret_state.rejects(definition, active)
     }
 
-    /// Recomputes which tasks break a constraint, preferring to keep ready and older tasks.
-    /// Placement never breaks one, but a task that was not counted at the time may count again
-    /// later.
-    fn find_misplaced(&mut self, cx: &mut Context<'_>) {
+    /// Recomputes and stores which tasks are *misplaced*: they break a placement constraint, and
+    /// must move. Of two conflicting tasks, the more ready and then the older one stays. A launch
+    /// never breaks a constraint, but a task that was not counted at the time may count again
+    /// later, for example when it returns from being unreachable.
+    fn mark_misplaced(&mut self, cx: &mut Context<'_>) {
         let Some(app) = self.active.as_ref().map(|active| &active.app) else {
             return;
         };
@@ -327,9 +335,9 @@ impl Service {
         }
     }
 
-    /// Whether this task's agent breaks a constraint, given the other tasks. Unlike
-    /// [`Self::find_misplaced`], this does not iterate over them, which matters when many tasks
-    /// return at once.
+    /// Whether the task's agent breaks a placement constraint, given the app's other tasks. It is a
+    /// cheap test for whether [`Self::mark_misplaced`] must run, which matters when many
+    /// unreachable tasks return at once. The counts are the same afterwards.
     fn is_contested(&mut self, task: &Task) -> bool {
         let is_counted = !task.is_outdated && task.reservation.is_none();
         let Some(census) = self.census() else {
@@ -338,17 +346,19 @@ impl Service {
         if !is_counted {
             return false;
         }
+        // Take the task out of the counts, ask whether it could be placed there, and put it back.
         census.remove_as(&task.agent, task.is_misplaced);
         let is_admitted = census.admits(&task.agent);
         census.add_as(&task.agent, task.is_misplaced);
         !is_admitted
     }
 
-    /// Returns the counts that constraints are checked against, and builds them on first use.
-    /// `None` only if there is no active version.
+    /// Returns the census: the counts of the app's instances by agent, which placement constraints
+    /// are checked against. Builds it on first use. `None` only if there is no active version.
     fn census(&mut self) -> Option<&mut Census> {
         if self.tasks.census().is_none() {
-            let agents = self.resident_agents();
+            // An app with volumes counts its reservations instead of its tasks.
+            let agents = self.agents_of_resident_instances();
             let census = self.tasks.build_census(&self.active.as_ref()?.app);
             agents.iter().for_each(|agent| census.add(agent));
         }

@@ -25,14 +25,17 @@ pub(super) struct Move {
 }
 
 impl Service {
-    /// Starts the move of a task, or renews its lease. `to` is the preferred agent for the
-    /// replacement.
+    /// Starts moving a task to another agent at a user's request. The move is a lease that expires
+    /// unless it is requested again; a repeated request only extends the lease. `to` is the
+    /// preferred agent for the replacement.
     pub fn start_move(&mut self, task_id: &TaskId, to: Option<AgentId>, cx: &mut Context<'_>) {
         let until = cx.now.mono + LEASE;
         let target = to.map(|agent_id| (agent_id, cx.now.mono + TARGET_TIMEOUT));
         let entry = self.moves.entry(task_id.clone());
-        entry.or_insert(Move { target, until }).until = until;
+        let lease = entry.or_insert(Move { target, until });
+        lease.until = until;
         self.tasks.modify(task_id, |task| task.is_evacuating = true);
+        // The app has one timer for all its moves, so keep an earlier time.
         let timer = Timer::Moves(self.id.clone());
         let next = cx.now.mono + TARGET_TIMEOUT;
         let next = cx.shared.timers.at(&timer).map_or(next, |at| at.min(next));
@@ -43,8 +46,9 @@ impl Service {
         self.moves.keys().filter(|id| self.tasks.get(id).is_some())
     }
 
-    /// Drops the targets and the moves that have timed out, and sets the timer for the next
-    /// timeout.
+    /// Handles the timer for requested moves of tasks. A move whose preferred agent has timed out
+    /// continues without that preference. A move whose lease has expired is dropped, and its task
+    /// stays. Sets the timer for the next such timeout.
     pub fn expire_moves(&mut self, cx: &mut Context<'_>) {
         let now = cx.now.mono;
         self.moves.retain(|task_id, lease| {
@@ -68,7 +72,7 @@ impl Service {
     }
 
     /// Returns each moving task whose replacement waits for a specific agent, with that agent.
-    pub(super) fn targets(&self) -> Vec<(TaskId, AgentId)> {
+    pub(super) fn move_targets(&self) -> Vec<(TaskId, AgentId)> {
         let target = |(id, lease): (&TaskId, &Move)| Some((id.clone(), lease.target.clone()?.0));
         self.moves.iter().filter_map(target).collect()
     }
@@ -80,9 +84,10 @@ impl Service {
         }
     }
 
-    /// Returns the agents that tasks are moving away from, which new tasks must avoid. Empty if the
-    /// app lacks instances, because any agent is then better than none.
-    pub(super) fn sources(&self) -> BTreeSet<AgentId> {
+    /// Returns the agents from which a user has requested to move tasks away, and which new tasks
+    /// must therefore avoid. Empty if the app lacks instances, because any agent is then better
+    /// than none.
+    pub(super) fn move_sources(&self) -> BTreeSet<AgentId> {
         if self.tasks.count(Class::is_instance) < self.wanted() {
             return BTreeSet::new();
         }

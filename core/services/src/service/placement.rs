@@ -10,8 +10,9 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 impl Service {
-    /// Returns the version in which missing tasks start while a rolling update waits for a user to
-    /// promote or resume it.
+    /// Returns the previous version, in which missing tasks start, if the rolling update cannot
+    /// continue until a user promotes, resumes or restarts it. Returns `None` if it proceeds by
+    /// itself. Predictions use this to describe the app as it will stay.
     pub fn version_until_approval(&self) -> Option<&Arc<Definition>> {
         let app = &self.active.as_ref()?.app;
         let awaits_promotion =
@@ -24,7 +25,9 @@ impl Service {
         }
     }
 
-    /// Describes the app as if `definition` had just been activated with `action`. Call this on a
+    /// Builds the input for tools that predict placements: the app's instances, reservations and
+    /// needs, as if `definition` had just been activated with `action`. The fields about
+    /// deployments and data holds get neutral values, for the caller to fill in. Call this on a
     /// clone: it changes the service without storing anything.
     pub fn into_placement(
         mut self,
@@ -38,7 +41,7 @@ impl Service {
         }
         let app = &*definition.app;
         let mut census = empty_census(app);
-        for agent in self.resident_agents() {
+        for agent in self.agents_of_resident_instances() {
             census.add(&agent);
         }
         let is_old = self.old_task_filter();
@@ -49,6 +52,8 @@ impl Service {
             if class.condition == Condition::Ending {
                 ending.push(task);
             } else if class.is_instance() {
+                // Constraints count reservations for an app with volumes, all tasks for an
+                // every-agent app, and only up-to-date tasks otherwise.
                 let is_counted = !app.is_resident() && (app.every_agent || !task.is_outdated);
                 if is_counted {
                     census.add_as(&task.agent, task.is_misplaced);
@@ -84,7 +89,8 @@ impl Service {
         }
     }
 
-    /// Activates `definition` in memory only, and recomputes which tasks are outdated.
+    /// Activates `definition` in memory only, and recomputes which tasks are outdated. It is for
+    /// predictions on a clone of the service, so nothing is stored or emitted.
     fn assume_active(&mut self, definition: &Arc<Definition>) {
         let before = self.active.replace(Arc::clone(definition));
         self.adapt_autoscaling(before.as_deref());
@@ -99,7 +105,8 @@ impl Service {
         }
     }
 
-    /// Returns all tasks, ordered by class and then by `selection`.
+    /// Returns all tasks in the order in which they would be killed: the least useful class first,
+    /// and within a class the youngest or the oldest first, as `selection` says.
     fn tasks_in_kill_order(&self, selection: KillSelection) -> Vec<Arc<Task>> {
         let mut tasks: Vec<Arc<Task>> = self.tasks.all().values().cloned().collect();
         tasks.sort_by_key(|task| task.staged_at);
@@ -114,6 +121,7 @@ impl Service {
     /// order in which they will be used.
     fn idle_after(&self, ending: &[Arc<Task>]) -> Vec<Reservation> {
         let mut ending: Vec<&Arc<Task>> = ending.iter().collect();
+        // Reservations that a scale-down frees are reused after the others of `ending`.
         ending.sort_by_key(|task| task.kill == Some(KillCause::Scaled));
         let vacated = ending.into_iter().filter_map(|task| Reservation::of(task));
         let attached = vacated.filter(|reservation| self.agent_of(&reservation.key).is_some());

@@ -62,6 +62,7 @@ pub(super) fn group(task: &Task, config: &Config) -> Option<GroupSpec> {
     let pod = app.pod.as_deref()?;
     let assigned = Port::assigned(&app.ports, &task.host_ports);
     let endpoints = endpoint_variables(app, &assigned, &config.env_prefix);
+    // Each container is launched like a standalone app, with the pod's variables added.
     let build_member = |(index, (own, task_id)): (usize, (&PodContainer, TaskId))| {
         let member = member(app, pod, index, config);
         let host_ports: Vec<u16> = assigned[pod.ports_of(index)]
@@ -98,8 +99,10 @@ pub(super) fn group(task: &Task, config: &Config) -> Option<GroupSpec> {
     })
 }
 
-/// Returns the environment variables that give each container the port numbers of all endpoints in
-/// the pod.
+/// Returns the environment variables that give each container the port numbers of all named
+/// endpoints in the pod: `EP_HOST_<NAME>` on the host, `EP_CONTAINER_<NAME>` inside the container's
+/// network, and `ENDPOINT_<NAME>` with the container port if there is one, and the host port
+/// otherwise. `assigned` has the host port of each of the app's ports.
 fn endpoint_variables(
     app: &App,
     assigned: &[Option<u16>],
@@ -128,6 +131,8 @@ fn endpoint_variables(
     variables
 }
 
+/// Returns the environment variables that tell one container of a pod its own resources, name and
+/// task id.
 fn container_variables(own: &PodContainer, task_id: &TaskId) -> Vec<(String, String)> {
     let amounts = own.amounts;
     let scalars = [
@@ -147,9 +152,12 @@ fn container_variables(own: &PodContainer, task_id: &TaskId) -> Vec<(String, Str
     all.chain(ids).collect()
 }
 
-/// Combines the states of a pod's containers. Returns the state of the instance, and the index of
-/// the container that determines it.
-fn sum_up(containers: &[ContainerStatus]) -> (TaskState, usize) {
+/// Combines the states of a pod's containers into the state of the instance. Returns that state,
+/// and the index of the container that determines it.
+///
+/// An unreachable or stopping container decides first. Otherwise the instance is only as far as its
+/// slowest live container. Once all have ended, the worst exit decides.
+fn combined_state(containers: &[ContainerStatus]) -> (TaskState, usize) {
     use TaskState as S;
     let all = containers
         .iter()
@@ -158,12 +166,14 @@ fn sum_up(containers: &[ContainerStatus]) -> (TaskState, usize) {
     let live = all.clone().filter(|(state, _)| !state.is_over());
     // Prefer a failure to a kill: the first reported exit may be that of a container that was
     // killed because another one failed.
-    let weight = |(state, _): &(S, usize)| match state {
+    let severity = |(state, _): &(S, usize)| match state {
         S::Finished => 0,
         S::Killed => 1,
         _ => 2,
     };
-    let ended = all.filter(|(state, _)| state.is_over()).max_by_key(weight);
+    let ended = all
+        .filter(|(state, _)| state.is_over())
+        .max_by_key(severity);
     let has_failed = ended.is_some_and(|(state, _)| state != S::Finished);
     match (live.clone().min(), live.max()) {
         (_, Some(last @ (S::Unreachable | S::Killing, _))) => last,
@@ -175,7 +185,9 @@ fn sum_up(containers: &[ContainerStatus]) -> (TaskState, usize) {
 }
 
 impl Service {
-    /// Handles a status of one container of the instance.
+    /// Handles a status of one container of the pod instance `id`. Records it, combines the states
+    /// of all containers into one status for the instance, and handles that like the status of an
+    /// ordinary task.
     pub fn on_container_status(&mut self, id: &TaskId, status: &TaskStatus, cx: &mut Context<'_>) {
         let Some(before) = self.tasks.get(id).cloned() else {
             return;
@@ -186,7 +198,7 @@ impl Service {
         let Some(task) = self.record_container_status(&before, index, status, cx) else {
             return;
         };
-        let (state, cause) = sum_up(&task.containers);
+        let (state, cause) = combined_state(&task.containers);
         let about = |index: usize, message: &str| match task.members().nth(index) {
             Some((own, _)) if !message.is_empty() => format!("Container {}: {message}", own.name),
             _ => String::new(),
@@ -207,18 +219,20 @@ impl Service {
             },
             ..status.clone()
         };
+        // Stop repeating a kill of an instance that has ended or cannot be reached.
         if state.is_over() || state == TaskState::Unreachable {
             cx.shared.kills.remove(id);
         }
         self.on_status(&whole, cx);
         self.replace_if_checked_container_finished(id, cx);
         if status.state.is_over() && !state.is_over() {
-            self.on_early_end(id, status.state, before.state(), whole.message, cx);
+            self.on_container_exit(id, status.state, before.state(), whole.message, cx);
         }
     }
 
-    /// Records the status of the container `index`, and returns the updated task. Returns `None` if
-    /// that container had already stopped.
+    /// Records the state, check result and health from a status of the container `index` of a pod
+    /// instance, and returns the updated instance. Returns `None` if that container had already
+    /// stopped.
     fn record_container_status(
         &mut self,
         before: &Arc<Task>,
@@ -295,8 +309,9 @@ impl Service {
         }
     }
 
-    /// Starts the backoff as soon as one container fails, because the replacement does not wait for
-    /// the other containers to stop.
+    /// Starts the launch backoff as soon as one container of a pod instance fails, because the
+    /// replacement does not wait for the other containers to stop. Does nothing for an outdated
+    /// instance whose version is not launched again.
     fn delay_replacement(&mut self, task: &Task, cx: &mut Context<'_>) {
         if !task.is_outdated || self.is_held() {
             self.back_off(task, cx);
@@ -304,9 +319,10 @@ impl Service {
         }
     }
 
-    /// Handles a container that stopped in `state` while others are still running. `previous_state`
-    /// is the instance's state before that.
-    fn on_early_end(
+    /// Handles the exit of one container of the pod instance `id` while others are still running.
+    /// `state` is the container's final state, and `previous_state` is the state that the instance
+    /// had before this exit.
+    fn on_container_exit(
         &mut self,
         id: &TaskId,
         state: TaskState,
@@ -318,13 +334,19 @@ impl Service {
             return;
         };
         match state {
-            // This state comes from the master, so no agent will kill the other containers.
-            TaskState::Unknown => drop(self.kill(id, KillCause::Replaced, cx)),
+            // The master has lost track of the container, so no agent will kill the other ones.
+            TaskState::Unknown => {
+                self.kill(id, KillCause::Replaced, cx);
+            }
+            // The agent kills the other containers. Start the backoff now, because the replacement
+            // does not wait for them.
             TaskState::Failed if task.kill.is_none() => self.delay_replacement(&task, cx),
-            // The instance's state is unchanged, so no event has reported this exit yet.
+            // The other containers keep running. The instance's state is unchanged, so no event has
+            // reported this exit yet.
             TaskState::Finished if task.state() == previous_state => {
                 cx.emit(Event::Status { task, message });
             }
+            // Any other exit needs no action until the whole instance has ended.
             _ => {}
         }
     }

@@ -15,7 +15,8 @@ use alloc::vec::Vec;
 use tepui_core::time::Now;
 
 impl Service {
-    /// Records a new configuration as unproven. `version` is its first version.
+    /// Records a new configuration as *unproven*: none of its tasks has been ready yet, so a
+    /// rollback must not choose it. `version` is its first version.
     pub fn add_config(&mut self, version: Version, cx: &mut Context<'_>) {
         self.unproven.push(version);
         // Older configurations have dropped out of the app's history.
@@ -25,7 +26,8 @@ impl Service {
         self.store(cx);
     }
 
-    /// Returns the configurations that never had a ready task, oldest first.
+    /// Returns the configurations that never had a ready task, oldest first. A rollback skips them.
+    /// Each is identified by its first version.
     pub fn unproven(&self, now: Now, config: &Config) -> Vec<Version> {
         let mut unproven = self.unproven.clone();
         // The stored list is updated lazily, so a running task may have proven the active
@@ -48,8 +50,8 @@ impl Service {
         self.unproven = self.unproven(now, config);
     }
 
-    /// Marks the active configuration as proven if `task`, which has just stopped, showed that it
-    /// works.
+    /// Removes the active configuration from the list of those that never had a ready task, if
+    /// `task`, which has just stopped, was ready. A rollback may then choose that configuration.
     pub(super) fn review_config_after_exit(&mut self, task: &Task, cx: &mut Context<'_>) {
         if let Some(index) = self.unproven_index()
             && self.was_ready(task, task.kill.is_none(), cx.now, &cx.shared.config)
@@ -66,7 +68,9 @@ impl Service {
         found.ok()
     }
 
-    /// Whether the task shows that the active configuration works.
+    /// Whether `task` shows that the active configuration works, because it is up to date and has
+    /// been ready at some time. With health checks, each must have passed once. Without them, its
+    /// uptime decides. `has_crashed` says that the task has just exited without being killed.
     fn was_ready(&self, task: &Task, has_crashed: bool, now: Now, config: &Config) -> bool {
         if !task.passed_readiness_check || task.awaits_min_uptime || task.is_outdated {
             return false;

@@ -83,6 +83,7 @@ pub fn trace(tracer: &mut tepui_schema::Tracer) {
     tracer.trace::<(PathId, AgentId)>(VACANCY);
 }
 
+/// Writes the task's record, from which a new leader restores it.
 pub(super) fn store_task(task: &Task, writes: &mut Writes) {
     let record = TaskRecord {
         app: task.app_id().clone(),
@@ -107,7 +108,8 @@ pub(super) fn store_task(task: &Task, writes: &mut Writes) {
     writes.put(key(TASK, &task.id), wire::encode(&record));
 }
 
-/// Re-encodes a stored task without the messages that its program may have produced.
+/// Re-encodes a stored task for an export, without its health check and container messages. Those
+/// can quote the task's program, and so contain secrets.
 pub fn task_without_messages(bytes: &[u8]) -> Result<Vec<u8>, DecodeError> {
     let mut record: TaskRecord<'_> = wire::decode(bytes)?;
     for health in record.health.to_mut() {
@@ -119,7 +121,8 @@ pub fn task_without_messages(bytes: &[u8]) -> Result<Vec<u8>, DecodeError> {
     Ok(wire::encode(&record))
 }
 
-/// Re-encodes a stored service without the failure messages that its programs may have produced.
+/// Re-encodes a stored service for an export, without its failure messages. Those can quote the
+/// app's program, and so contain secrets.
 pub fn service_without_messages(bytes: &[u8]) -> Result<Vec<u8>, DecodeError> {
     let mut record: ServiceRecord = wire::decode(bytes)?;
     if let Some(failure) = &mut record.last_failure {
@@ -131,7 +134,8 @@ pub fn service_without_messages(bytes: &[u8]) -> Result<Vec<u8>, DecodeError> {
     Ok(wire::encode(&record))
 }
 
-/// Re-encodes a stored task as if it had passed all its checks.
+/// Re-encodes a stored task as if it had passed all its checks. This is for simulations that start
+/// from a running cluster.
 pub fn healthy_task(bytes: &[u8]) -> Result<Vec<u8>, DecodeError> {
     let mut record: TaskRecord<'_> = wire::decode(bytes)?;
     for health in record.health.to_mut() {
@@ -144,7 +148,7 @@ pub fn healthy_task(bytes: &[u8]) -> Result<Vec<u8>, DecodeError> {
 }
 
 /// Re-encodes a stored service as if all its versions had worked, with `scaled` as its autoscaled
-/// number of instances.
+/// number of instances. This is for simulations that start from a running cluster.
 pub fn settled_service(bytes: &[u8], scaled: Option<u32>) -> Result<Vec<u8>, DecodeError> {
     let mut record: ServiceRecord = wire::decode(bytes)?;
     record.unproven.clear();
@@ -162,6 +166,8 @@ pub(super) fn delete_service(id: &PathId, writes: &mut Writes) {
 }
 
 impl TaskRecord<'_> {
+    /// Rebuilds a task from its stored record under a new leader. The fields that are not stored
+    /// start empty or false.
     fn into_task(self, id: TaskId, definition: Arc<Definition>, is_outdated: bool) -> Task {
         Task {
             id,
@@ -195,7 +201,8 @@ impl Service {
         self.store_record(cx.step);
     }
 
-    /// See [`crate::Services::entries`].
+    /// Writes all records of the app: its own, and those of its tasks, reservations and vacant
+    /// agents. [`crate::Services::entries`] uses this to regenerate the stored entries.
     pub fn store_all(&self, writes: &mut Writes) {
         self.store_record(writes);
         for task in self.tasks.all().values() {
@@ -208,6 +215,8 @@ impl Service {
         }
     }
 
+    /// Writes the app's own record, from which a new leader restores it. Tasks and reservations
+    /// have separate records.
     fn store_record(&self, writes: &mut Writes) {
         let record = ServiceRecord {
             active: self.active.as_ref().map(|active| active.version),
@@ -226,7 +235,9 @@ impl Service {
     }
 }
 
-/// Reads all services with their tasks, and sets their timers.
+/// Rebuilds the state of all apps from the stored entries under a new leader: each app's own
+/// record, its tasks, its reservations and its vacant agents. Also restores their timers and their
+/// references to definitions in the archive.
 pub fn restore(
     now: Now,
     entries: &Entries,
@@ -266,6 +277,7 @@ pub fn restore(
         match shared.pool.agent(&record.agent.id) {
             Some(agent) if *agent == record.agent => record.agent = Arc::clone(agent),
             _ if record.unreachable_since.is_none() => shared.pool.remember(&record.agent),
+            // Apps must not wait for offers from an unreachable agent, so do not remember it.
             _ => {}
         }
         let is_outdated = service.outdates(&definition);

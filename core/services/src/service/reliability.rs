@@ -32,25 +32,30 @@ struct LastEnd<'a> {
 }
 
 impl Service {
-    /// Estimates whether new tasks of `app` would work. Ignores tasks on agents for which `answers`
-    /// returns false, because their failures say nothing about the program.
+    /// Estimates whether new tasks of the definition `app` would work, for predictions. The
+    /// evidence is the health of its current tasks, its last crash, and whether its deployment
+    /// failed or was cancelled. `is_connected` returns whether an agent is connected. Tasks on
+    /// other agents are ignored, because their failures say nothing about the program.
     pub fn reliability(
         &self,
         app: &App,
         now: Wall,
-        answers: &dyn Fn(&AgentId) -> bool,
+        is_connected: &dyn Fn(&AgentId) -> bool,
     ) -> Reliability {
         let last_end = self
-            .last_end(answers)
+            .last_end(is_connected)
             .filter(|end| app.same_tasks(&end.config.app));
-        let is_abandoned = self.has_missed_deadline(app) || self.was_cancelled_early(app);
+        let has_deployment_failed = self.has_missed_deadline(app) || self.was_cancelled_early(app);
         let all = self.tasks.all().values();
-        if last_end.is_none() && !is_abandoned && !all.clone().any(|task| is_unhealthy(task)) {
+        if last_end.is_none()
+            && !has_deployment_failed
+            && !all.clone().any(|task| is_unhealthy(task))
+        {
             return Reliability::Works;
         }
         let own: Vec<_> = all
             .filter(|task| app.same_tasks(&task.definition.app))
-            .filter(|task| answers(&task.agent.id))
+            .filter(|task| is_connected(&task.agent.id))
             .collect();
         let mut started = own.iter().filter(|task| task.started_at.is_some());
         if own.iter().any(|task| is_unhealthy(task)) {
@@ -64,37 +69,47 @@ impl Service {
             None => Reliability::Works,
         };
         // The deployment did not succeed, but the cause may only have been a lack of capacity.
-        let is_unproven = is_abandoned && !own.iter().any(|task| task.is_ready());
+        let is_unproven = has_deployment_failed && !own.iter().any(|task| task.is_ready());
         if reliability == Reliability::Works && is_unproven {
             return Reliability::Mixed;
         }
         reliability
     }
 
-    /// Whether `app` is the active version, and its deployment failed without a rollback.
+    /// Whether `app` launches the same tasks as the active version, and the deployment of that
+    /// version failed without a rollback. [`Self::reliability`] takes this as a sign that new tasks
+    /// of `app` may not work.
     fn has_missed_deadline(&self, app: &App) -> bool {
-        self.active.as_ref().is_some_and(|active| {
-            let has_failed = self.failed_deployment().is_some_and(|failed_deployment| {
-                failed_deployment.outcome == Outcome::Failed
-                    && failed_deployment.version >= active.last_config_change_at
-            });
-            has_failed && app.same_tasks(&active.app)
-        })
+        let Some(active) = &self.active else {
+            return false;
+        };
+        let has_failed = self.failed_deployment().is_some_and(|failed_deployment| {
+            failed_deployment.outcome == Outcome::Failed
+                && failed_deployment.version >= active.last_config_change_at
+        });
+        has_failed && app.same_tasks(&active.app)
     }
 
-    /// Whether `app` is the active version, and its deployment was cancelled before it was ready.
+    /// Whether `app` launches the same tasks as the active version, and the rolling update to that
+    /// version was cancelled before any of its tasks was ready. [`Self::reliability`] takes this as
+    /// a sign that new tasks of `app` may not work.
     fn was_cancelled_early(&self, app: &App) -> bool {
         let Some(active) = &self.active else {
             return false;
         };
-        self.action.is_none()
-            && self.unproven.contains(&active.last_config_change_at)
-            && self.tasks.count(|class| class.is_outdated) > 0
-            && app.same_tasks(&active.app)
+        // Outdated tasks remain although no deployment is running, so one was cancelled.
+        let was_cancelled =
+            self.action.is_none() && self.tasks.count(|class| class.is_outdated) > 0;
+        let was_never_ready = self.unproven.contains(&active.last_config_change_at);
+        was_cancelled && was_never_ready && app.same_tasks(&active.app)
     }
 
-    /// Estimates the reliability of a configuration after one of its tasks exited. `own` contains
-    /// the current tasks of that configuration.
+    /// Estimates whether new tasks of a configuration would work, given that one of its tasks
+    /// exited unexpectedly (`end`). `own` contains the current tasks of that configuration.
+    ///
+    /// It `Fails` if no task has been ready for a while, and either none ever was or they keep
+    /// crashing. It is `Mixed` if the exit is recent or is the last evidence, and `Works`
+    /// otherwise.
     fn reliability_after(&self, end: &LastEnd<'_>, own: &[&Arc<Task>], now: Wall) -> Reliability {
         let config = end.config.last_config_change_at;
         let is_steady = |task: &&Arc<Task>| {
@@ -128,8 +143,11 @@ impl Service {
         }
     }
 
-    /// Returns the last task exit that the app itself caused, with the version of that task.
-    fn last_end(&self, answers: &dyn Fn(&AgentId) -> bool) -> Option<LastEnd<'_>> {
+    /// Returns the time and the definition of the last task exit that the app itself caused, as
+    /// evidence for [`Self::reliability`]. `is_connected` returns whether an agent is connected.
+    /// Returns `None` if the last failure may be the agent's fault, or is from a version that is no
+    /// longer launched.
+    fn last_end(&self, is_connected: &dyn Fn(&AgentId) -> bool) -> Option<LastEnd<'_>> {
         let failure = self.last_failure.as_deref();
         // A task that exits with 0 starts a backoff, but is not stored as a failure.
         if let Some((_, at)) = self.delay.map(Delay::stored)
@@ -142,7 +160,7 @@ impl Service {
         let failure = failure?;
         // Other terminal states are caused by the loss of an agent.
         let is_own_fault = matches!(failure.state, TaskState::Failed | TaskState::Killed);
-        if !is_own_fault || !answers(&failure.agent_id) {
+        if !is_own_fault || !is_connected(&failure.agent_id) {
             return None;
         }
         let mut launched = self.active.iter().chain(self.fallback());

@@ -34,24 +34,25 @@ pub(super) struct ResizeState {
 /// Returns the space that an instance needs on the agent's root disk, for its sandbox and its
 /// volumes. Volumes never shrink, so each counts with at least its current size in `sizes`.
 fn root_disk(app: &App, sizes: &[Scalar]) -> Scalar {
-    let volumes = app
-        .persistent_volumes()
-        .into_iter()
-        .enumerate()
-        .filter(|(_, (_, space))| space.disk == DiskKind::Root);
-    volumes.fold(app.disk, |sum, (index, (_, space))| {
+    let mut total = app.disk;
+    for (index, (_, space)) in app.persistent_volumes().into_iter().enumerate() {
+        if space.disk != DiskKind::Root {
+            continue;
+        }
         let defined = Scalar::from_units(u32::try_from(space.size_mib).unwrap_or(u32::MAX));
-        sum.saturating_add(sizes.get(index).map_or(defined, |size| defined.max(*size)))
-    })
+        let size = sizes.get(index).map_or(defined, |size| defined.max(*size));
+        total = total.saturating_add(size);
+    }
+    total
 }
 
 fn is_nothing(needs: &Needs) -> bool {
     [needs.cpus, needs.mem, needs.disk] == [Scalar::ZERO; 3]
 }
 
-/// Adds the resources of a pod's stopped containers to `more`. Those are offered too, and must stay
-/// reserved.
-fn with_ended(task: &Task, mut more: Needs) -> Needs {
+/// Returns `more` plus the resources of the stopped containers of a pod instance. Agents offer
+/// those as unused parts of the reservation, but they must stay reserved for the next instance.
+fn with_stopped_containers(task: &Task, mut more: Needs) -> Needs {
     let all = task.members().zip(&task.containers);
     for ((own, _), _) in all.filter(|(_, status)| status.state.is_over()) {
         more.cpus = more.cpus.saturating_add(own.amounts.cpus);
@@ -63,9 +64,10 @@ fn with_ended(task: &Task, mut more: Needs) -> Needs {
 }
 
 impl Service {
-    /// Returns the resources that the replacement of a running task needs in addition to the task's
-    /// own.
-    fn addition(&self, task: &Task) -> Needs {
+    /// Returns the CPUs, memory and disk by which the reservation of `task` must grow, because a
+    /// rolling update replaces the task by a larger one on the same volumes. Returns zero amounts
+    /// if the task is not being replaced.
+    fn additional_needs(&self, task: &Task) -> Needs {
         let is_replaced = task.is_outdated && self.action() == Some(ActionKind::Restart);
         if !is_replaced {
             return Needs::default();
@@ -84,8 +86,9 @@ impl Service {
         }
     }
 
-    /// Returns the reservations that must grow before their tasks can be replaced: each key, its
-    /// agent, and the additional resources.
+    /// Returns the reservations that must grow before a rolling update can replace their running
+    /// tasks, because the new version needs more resources. Each item has the reservation's key,
+    /// its agent, and the additional resources.
     pub(super) fn undersized_reservations(&self) -> Vec<(Arc<str>, Arc<Agent>, Needs)> {
         if self.action() != Some(ActionKind::Restart) || !self.is_resident() {
             return Vec::new();
@@ -98,20 +101,21 @@ impl Service {
             if self.resize.enlarged.contains(key) || task.state() != TaskState::Running {
                 continue;
             }
-            let more = self.addition(task);
+            let more = self.additional_needs(task);
             if !is_nothing(&more) {
                 undersized.push((
                     Arc::clone(key),
                     Arc::clone(&task.agent),
-                    with_ended(task, more),
+                    with_stopped_containers(task, more),
                 ));
             }
         }
         undersized
     }
 
-    /// Grows or shrinks an offered reservation to `needs`, and records whether its agent lacks the
-    /// resources for that.
+    /// Reserves or releases resources so that the offered part of the reservation `key` matches
+    /// `needs`, and returns the result. Also records whether its agent lacks the free resources for
+    /// that ("cramped"), which explains to users why the app waits.
     pub(super) fn fit(
         &mut self,
         key: &Arc<str>,
@@ -127,49 +131,72 @@ impl Service {
             self.resize.enlarged.remove(key);
         }
         match fit {
-            Fit::Cramped => self.resize.cramped.insert(Arc::clone(key)),
-            Fit::Exact | Fit::Changed | Fit::Growing => self.resize.cramped.remove(key),
-            Fit::Unoffered => false,
-        };
+            Fit::Cramped => {
+                self.resize.cramped.insert(Arc::clone(key));
+            }
+            Fit::Exact | Fit::Changed | Fit::Growing => {
+                self.resize.cramped.remove(key);
+            }
+            // Without an offer, nothing new is known about the agent's free resources.
+            Fit::Unoffered => {}
+        }
         fit
     }
 
-    /// Reserves the additional resources for undersized reservations, in the role of `role_of`.
-    /// Returns whether an offer confirmed that one of them is now large enough.
-    pub(super) fn enlarge(&mut self, role_of: &Needs, cx: &mut Context<'_>) -> bool {
+    /// Reserves the additional resources that the new version needs beside each running task with
+    /// volumes. A rolling update does this before it kills any task, because the replacement must
+    /// fit on the same agent. Only the role of `task_needs` is used.
+    ///
+    /// Returns whether an offer has newly confirmed that a reservation is large enough.
+    pub(super) fn enlarge_reservations(
+        &mut self,
+        task_needs: &Needs,
+        cx: &mut Context<'_>,
+    ) -> bool {
         let before = self.resize.enlarged.len();
         for (key, agent, mut more) in self.undersized_reservations() {
-            more.role.clone_from(&role_of.role);
+            more.role.clone_from(&task_needs.role);
             // Skip a reservation whose volume is offered: its task has stopped, and the status is
             // on its way.
-            if cx.shared.pool.offers_volume(&key, &agent.id) != Some(true)
-                && self.fit(&key, &agent.id, &more, cx) == Fit::Exact
-            {
+            if cx.shared.pool.offers_volume(&key, &agent.id) == Some(true) {
+                continue;
+            }
+            // `fit` requests the reservation. It returns `Exact` only once an offer shows the
+            // additional resources as reserved.
+            if self.fit(&key, &agent.id, &more, cx) == Fit::Exact {
                 self.resize.enlarged.insert(key);
             }
         }
         self.resize.enlarged.len() > before
     }
 
-    /// Releases the extra resources of a running task's reservation if no rolling update needs them
-    /// any more.
-    pub(super) fn trim(&mut self, key: &Arc<str>, agent_id: &AgentId, cx: &mut Context<'_>) {
+    /// Releases the resources that are reserved beside a running task, if no rolling update needs
+    /// them any more, for example after a rollback. Call this when the reservation `key` is
+    /// offered.
+    pub(super) fn trim_reservation(
+        &mut self,
+        key: &Arc<str>,
+        agent_id: &AgentId,
+        cx: &mut Context<'_>,
+    ) {
+        // An offer of the reservation without its volume contains what the task does not use.
         if cx.shared.pool.offers_volume(key, agent_id) != Some(false) {
             return;
         }
         let is_settled = |task: &&Arc<Task>| {
-            task.state() == TaskState::Running && is_nothing(&self.addition(task))
+            task.state() == TaskState::Running && is_nothing(&self.additional_needs(task))
         };
         if let Some(task) = self.task_on(key).filter(is_settled) {
-            let needs = with_ended(task, Needs::default());
+            let needs = with_stopped_containers(task, Needs::default());
             self.fit(key, agent_id, &needs, cx);
             self.resize.enlarged.remove(key);
         }
     }
 
-    /// Tracks since when the app has been unable to launch. If kept volumes could be reclaimed,
-    /// requests offers for the time at which that is allowed. Call this after each attempt to
-    /// launch.
+    /// Records since when no offer has fit the app. Call this after each attempt to launch, with
+    /// `is_short` set if the attempt achieved nothing. After [`SHORT_FOR`], the volumes of removed
+    /// apps may be deleted to free disk space, so offers are requested for that time if there are
+    /// such volumes.
     pub(super) fn track_shortage(queued: &mut Queued, is_short: bool, cx: &mut Context<'_>) {
         if !is_short {
             queued.short_since = None;
@@ -181,9 +208,10 @@ impl Service {
         }
     }
 
-    /// Returns which of the `kept` volumes on `agent` must be deleted for a task of this app to fit
-    /// there. `kept` is ordered oldest first. Returns `None` if the app has not waited long enough,
-    /// or deleting them would not help.
+    /// Chooses which of the `kept` volumes (unattached, and waiting to expire) on `agent` must be
+    /// deleted for a task of this app to fit there. `kept` is ordered oldest first, and older ones
+    /// are preferred. Returns `None` if the app has not waited long enough, or deleting them would
+    /// not help. After a choice, the app's wait starts again.
     pub fn volumes_to_reclaim(
         &mut self,
         agent: &Agent,
@@ -214,6 +242,7 @@ impl Service {
         // Find how many of the oldest volumes must go.
         let count = (0..=kept.len()).position(|count| fits_without(&kept[..count]))?;
         if count == 0 {
+            // The task fits without any deletion.
             return None;
         }
         // Spare each volume that is not needed after all, because it is on another disk or too
@@ -234,8 +263,8 @@ impl Service {
         self.resize.cramped.contains(key)
     }
 
-    /// Explains that a rolling update waits for more resources on the agent of a volume, if it
-    /// does.
+    /// Returns a message for users if a rolling update waits for more resources on the agent that
+    /// has a task's volume. Only the first such agent is named.
     pub fn why_undersized(&self) -> Option<String> {
         let (_, agent, more) = self.undersized_reservations().into_iter().next()?;
         let amounts = [

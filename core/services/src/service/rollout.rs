@@ -81,11 +81,14 @@ impl RolloutTracker {
         Some(self.proven_since? + self.plan.rules.auto_promote?)
     }
 
-    /// Updates the deadline and the promotion timer from the current progress.
+    /// Updates the clocks of a rolling update from its current progress. The time until automatic
+    /// promotion runs while all canaries are ready. The deadline, after which the deployment fails,
+    /// restarts whenever more tasks are ready than ever before.
     fn record(&mut self, progress: Progress, now: Time) {
         if progress.canaries_are_ready {
             self.proven_since.get_or_insert(now);
         } else if self.proven_since.take().is_some() {
+            // The canaries were ready, and no longer are. Too many such lapses fail the deployment.
             self.lapses += 1;
         }
         if progress.canaries_are_ready || progress.all_are_ready {
@@ -140,8 +143,8 @@ impl Service {
         }));
     }
 
-    /// If the deployment is paused, returns the number of instances beyond which no task is
-    /// launched.
+    /// If the deployment is paused, returns the number of instances that the app had before it. No
+    /// task is launched beyond that number until the deployment is resumed.
     pub fn paused_at(&self) -> Option<usize> {
         let plan = &self.rollout_tracker.as_ref()?.plan;
         // Autoscaling is not part of the deployment, so a pause does not limit it.
@@ -206,7 +209,7 @@ impl Service {
         let ready = self
             .tasks
             .count(|c| !is_old(c) && c.condition == Condition::Ready);
-        let is_everywhere = self
+        let is_every_agent = self
             .active
             .as_ref()
             .is_some_and(|definition| definition.app.every_agent);
@@ -214,13 +217,13 @@ impl Service {
             ready,
             canaries_are_ready: self.canaries() > 0 && self.canaries_are_ready(),
             // An every-agent app has no fixed number of instances to reach.
-            all_are_ready: !is_everywhere && ready >= self.wanted(),
+            all_are_ready: !is_every_agent && ready >= self.wanted(),
         }
     }
 
-    /// Records the app's progress, and returns whether its deployment must now fail or be promoted.
-    /// Otherwise sets a timer for when that is due. Call this after [`Self::converge`] if the
-    /// action is not finished.
+    /// Records the progress of the app's deployment, and returns a verdict if the deployment must
+    /// now fail or be promoted. Otherwise returns `None`, and sets a timer for when that is due.
+    /// Call this after [`Self::converge`] if the action is not finished.
     pub fn evaluate_rollout(&mut self, cx: &mut Context<'_>) -> Option<Verdict> {
         let progress = self.progress();
         let wanted = self.wanted();
@@ -235,7 +238,8 @@ impl Service {
         }
         rollout.record(progress, now);
         rollout.extension = Duration::ZERO;
-        // The extension iterates over tasks, so compute it only when the deadline has passed.
+        // A new task that only lacks its minimum uptime extends the deadline. Finding one iterates
+        // over tasks, so do it only when the deadline has passed.
         if rollout.is_overdue(now) {
             let extension = self.deadline_extension(&cx.shared.config);
             self.rollout_tracker.as_mut()?.extension = extension;

@@ -44,24 +44,32 @@ struct FailedSecret {
 }
 
 impl SecretState {
-    /// Whether tasks of `definition` must be replaced because of their secrets. A rollback would
-    /// otherwise keep the tasks of a restart, whose definition is the same.
+    /// Whether tasks of `definition` must be replaced because they got secret values that were
+    /// rolled back since. A rollback would otherwise keep them, because a restart for changed
+    /// secrets does not change the definition.
     pub fn rejects(&self, definition: &Definition, active: &Definition) -> bool {
         let config = definition.last_config_change_at;
         self.rejected == Some(config) && config != active.last_config_change_at
     }
 
-    /// Returns the previous version of the secret `name` that tasks of `definition` are pinned to,
-    /// if the masters still have it.
+    /// Returns the previous version of the secret `name` that tasks of `definition` receive in
+    /// place of the current one, because the current one made the app fail and was rolled back.
+    /// Returns `None` if there was no such rollback, `definition` is newer than it, or the masters
+    /// no longer have that version.
     fn pin(&self, name: &str, definition: &Definition, known: &SecretVersions) -> Option<u64> {
         let version = self.failed.get(name)?.pinned?;
         let applies = definition.last_config_change_at <= self.pinned_until;
-        (applies && known.has_previous(name, version)).then_some(version)
+        if applies && known.has_previous(name, version) {
+            Some(version)
+        } else {
+            None
+        }
     }
 }
 
 impl Service {
-    /// Returns the labels that pin a task of `definition` to previous secret values.
+    /// Returns the labels that make the masters give a task of `definition` the previous values of
+    /// secrets whose new values were rolled back. Usually there are none.
     pub(super) fn secret_pins(
         &self,
         definition: &Definition,
@@ -79,7 +87,8 @@ impl Service {
         labels
     }
 
-    /// Records which secrets have changed. Call this when the restart for them was activated.
+    /// Records which secrets caused the restart that was just activated, so that they can be rolled
+    /// back if it fails. Then records their new versions as the ones that tasks receive.
     pub fn begin_secret_restart(&mut self, cx: &mut Context<'_>) {
         let mut changed = BTreeSet::new();
         for (name, version) in &self.secrets {
@@ -107,7 +116,9 @@ impl Service {
         }
     }
 
-    /// Forgets the failures of secrets that were corrected or deleted, and records what works.
+    /// Updates the records that a rollback of secrets relies on, each time the app converges.
+    /// Forgets the failure of a secret that was since corrected, deleted or removed from the app.
+    /// If all instances are ready, records their secret versions as the last ones that worked.
     pub(super) fn review_secrets(&mut self, cx: &mut Context<'_>) {
         if self.secrets.is_empty() && self.secret_state == SecretState::default() {
             return;
@@ -153,9 +164,9 @@ impl Service {
             && ready >= self.wanted().max(1)
     }
 
-    /// Records the current secret values as working, and removes the pins. Does nothing after a
-    /// rollback, whose tasks use the pinned values. Call this when all outdated tasks were
-    /// replaced.
+    /// Records the current secret versions as working, and stops giving tasks previous values
+    /// (pins). Call this when a rolling update has replaced all outdated tasks. Does nothing if
+    /// that update was a rollback, whose tasks use the pinned values.
     pub fn confirm_secrets(&mut self, cx: &mut Context<'_>) {
         let is_rollback = self.config() <= Some(self.secret_state.pinned_until);
         let confirmed = SecretState {
@@ -168,7 +179,8 @@ impl Service {
         }
     }
 
-    /// The secrets that may have caused the failure of the active configuration.
+    /// Returns the secrets that may have caused the failure of the active configuration: those with
+    /// a newer version than the last one that worked, and those for which the app was restarted.
     pub fn changed_secrets(&self) -> BTreeSet<String> {
         let state = &self.secret_state;
         let mut names = BTreeSet::new();
@@ -185,8 +197,9 @@ impl Service {
         names
     }
 
-    /// Marks the changed secrets as failed. If `reverts` is set, pins each to the version that last
-    /// worked. Call this when a restart for changed secrets has failed, before its rollback.
+    /// Marks the changed secrets as failed. If `reverts` is set, also pins each to the version that
+    /// last worked, so that the tasks of the rollback receive that value. Call this when a restart
+    /// for changed secrets has failed, before its rollback.
     pub fn mark_secrets_failed(&mut self, reverts: bool, cx: &mut Context<'_>) {
         for name in self.changed_secrets() {
             let Some(version) = self.secrets.get(&name).copied() else {
@@ -202,8 +215,9 @@ impl Service {
         self.store(cx);
     }
 
-    /// Extends the existing pins to the rollback with this version. Call this before the rollback
-    /// is activated.
+    /// Prepares the app's secrets for the rollback with this `version`: its tasks will receive the
+    /// previous values of secrets that have failed (their pins), and tasks that got the failed
+    /// values become outdated. Call this before the rollback is activated.
     pub fn roll_back_secrets(&mut self, version: Version, cx: &mut Context<'_>) {
         if self.secrets.is_empty() {
             return;
@@ -227,7 +241,9 @@ impl Service {
         names.all(|name| state.pin(name, definition, known).is_some())
     }
 
-    /// See [`crate::AppView::secret_warning`]. `latest` is the app's latest version.
+    /// Returns a warning for users about each secret whose new value kept the app from starting,
+    /// with what its tasks receive now. Returns `None` if no secret has failed, or while a restart
+    /// tries new values. `latest` is the app's latest version.
     pub fn secret_warning(&self, latest: &Definition, known: &SecretVersions) -> Option<String> {
         let state = &self.secret_state;
         let is_retrying = self.action.is_some() && self.is_secret_restart();

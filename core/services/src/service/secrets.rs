@@ -38,33 +38,35 @@ impl Service {
             && self.has_its_secrets(known)
     }
 
-    /// Records the secret versions that the app's tasks receive.
+    /// Records and stores the version of each secret that the app's tasks receive. A restart is due
+    /// when the masters have a newer version than the recorded one.
     ///
-    /// For an app that restarts on changes, the older version stays recorded while tasks may still
-    /// have it, unless `are_replaced` is set. A new leader can then see from the record which
-    /// restarts are still due.
+    /// For an app that restarts when a secret changes, the older version therefore stays recorded
+    /// while the app has tasks, unless `are_replaced` says that a restart is replacing them. Other
+    /// apps always record the newest version.
     pub fn record_secret_versions(&mut self, are_replaced: bool, cx: &mut Context<'_>) {
         if !self.uses_secrets() && self.secrets.is_empty() {
             return;
         }
-        let keeps = self.restarts_for_secrets() && !are_replaced && !self.tasks.all().is_empty();
+        let keeps_older =
+            self.restarts_for_secrets() && !are_replaced && !self.tasks.all().is_empty();
         let version = |name: &str| {
             let before = self.secrets.get(name).copied();
             let now = cx.shared.secrets.get(name);
-            let version = if keeps {
+            let version = if keeps_older {
                 before.or(now)
             } else {
                 before.max(now)
             };
             Some((name.into(), version?))
         };
-        let noted: BTreeMap<_, _> = self
+        let versions: BTreeMap<_, _> = self
             .secret_names()
             .into_iter()
             .filter_map(version)
             .collect();
-        if noted != self.secrets {
-            self.secrets = noted;
+        if versions != self.secrets {
+            self.secrets = versions;
             self.forget_earlier_secret_restart();
             self.store(cx);
         }

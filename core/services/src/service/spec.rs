@@ -89,8 +89,9 @@ pub fn needs(definition: &Definition, config: &Config) -> Needs {
     }
 }
 
-/// Returns the host ports for `requirePorts`. A service port that the scheduler assigned becomes 0,
-/// which means any port.
+/// Returns the host ports that a task needs if its app has `requirePorts`: the app's service ports.
+/// A service port that the scheduler assigned, and the user did not choose, becomes 0, which means
+/// any port.
 fn required_ports(definition: &Definition) -> Vec<u16> {
     let required = |port| {
         if definition.assigned_ports.contains(&port) {
@@ -102,7 +103,8 @@ fn required_ports(definition: &Definition) -> Vec<u16> {
     definition.app.service_ports().map(required).collect()
 }
 
-/// Returns the needs of a spare: the volumes of one instance, without resources for a task.
+/// Returns what an offer must have for a *spare*: empty volumes for one instance, which are created
+/// ahead of time and need no resources for a task.
 pub fn spare_needs(definition: &Definition, config: &Config) -> Needs {
     Needs {
         cpus: Scalar::ZERO,
@@ -126,7 +128,8 @@ pub(super) fn task(task: &Task, config: &Config) -> TaskSpec {
     spec
 }
 
-/// Returns what all tasks of an app have in common. Permissions are checked against this spec.
+/// Returns the task spec that all tasks of an app have in common, without per-task values such as
+/// ports. The permissions of a caller who changes the app are checked against it.
 pub(super) fn outline(app: &App, config: &Config) -> TaskSpec {
     let mut spec = bare(app);
     spec.command.environment = app.env.clone().into_iter().collect();
@@ -137,7 +140,8 @@ pub(super) fn outline(app: &App, config: &Config) -> TaskSpec {
     spec
 }
 
-/// Builds an app's task spec without its environment, executor and default user.
+/// Builds the part of a task spec that comes from the app's definition alone. The caller adds the
+/// environment, the executor's id and the default user.
 pub(super) fn bare(app: &App) -> TaskSpec {
     let command = match app.custom_executor() {
         Some(path) => executor_command(path, app),
@@ -235,6 +239,7 @@ pub(super) fn environment(
         }
     }
     set("LABELS", names.join(" "));
+    // The app's own variables override all of the above.
     variables.extend(app.env.clone());
     variables
 }

@@ -38,7 +38,8 @@ pub struct Class {
 }
 
 impl Class {
-    /// Classifies a task by its condition, and by whether it must be replaced.
+    /// Classifies a task by its condition, and by whether it must be replaced. The scheduler counts
+    /// tasks by class, and chooses by class which ones to kill.
     pub fn of(task: &Task) -> Class {
         let condition = match task.state() {
             _ if task.kill.is_some() => Condition::Ending,
@@ -77,6 +78,7 @@ enum Counted {
 }
 
 impl Counted {
+    /// Returns what the placement constraints of `app` count as its instances.
     fn of(app: &App) -> Counted {
         match (app.is_resident(), app.every_agent) {
             (true, _) => Counted::Reservations,
@@ -102,7 +104,9 @@ pub struct TaskSet {
     census: Option<Box<(Census, Counted)>>,
 }
 
-/// Returns a census for the app's constraints in which no instance is counted yet.
+/// Returns a census (the counts that placement constraints are checked against) for the app's
+/// constraints, in which no instance is counted yet. For an every-agent app, it also allows only
+/// one instance on each agent.
 pub fn empty_census(app: &App) -> Census {
     let census = Census::new(&app.constraints);
     if app.every_agent {
@@ -148,7 +152,8 @@ impl TaskSet {
         Some(task)
     }
 
-    /// Adds a task to its class, the counts and the census.
+    /// Adds a task to the derived data: the set of its class, the counts by state, and the census
+    /// for placement constraints, if that has been built.
     fn index(&mut self, task: &Task) {
         let class = self.classes.entry(Class::of(task)).or_default();
         class.insert((task.staged_at, task.id.clone()));
@@ -160,7 +165,8 @@ impl TaskSet {
         }
     }
 
-    /// Removes a task from its class, the counts and the census.
+    /// Removes a task from the derived data: the set of its class, the counts by state, and the
+    /// census for placement constraints, if that has been built.
     fn unindex(&mut self, task: &Task) {
         let class = Class::of(task);
         if let Some(members) = self.classes.get_mut(&class) {
@@ -177,7 +183,8 @@ impl TaskSet {
         }
     }
 
-    /// Applies `change` to each counter that includes the task.
+    /// Applies `change` to each counter that includes the task. The counters are by state and
+    /// health, and `change` increments or decrements one.
     fn tally(&mut self, task: &Task, change: impl Fn(&mut usize)) {
         let counts = &mut self.counts;
         match task.state() {
@@ -211,7 +218,9 @@ impl TaskSet {
         members.filter_map(|(_, task_id)| self.get(task_id))
     }
 
-    /// Returns the tasks of the least useful class that `filter` accepts, oldest first.
+    /// Among the classes that `filter` accepts, finds the one whose tasks are killed first, and
+    /// returns its tasks with their launch times, oldest first. The condition decides: for example,
+    /// starting tasks go before ready ones.
     pub fn least_useful(
         &self,
         filter: impl Fn(Class) -> bool,
@@ -241,8 +250,8 @@ impl TaskSet {
         self.census.as_deref_mut().map(|(census, _)| census)
     }
 
-    /// Builds the census for the constraints of `app`. From then on it is updated with every change
-    /// of a task.
+    /// Builds the census: the counts of tasks by agent that the placement constraints of `app` are
+    /// checked against. From then on it is updated with every change of a task.
     pub fn build_census(&mut self, app: &App) -> &mut Census {
         let mut census = empty_census(app);
         let counted = Counted::of(app);
@@ -256,7 +265,8 @@ impl TaskSet {
         self.census = None;
     }
 
-    /// Whether the cached classes and counts match the tasks.
+    /// Whether the cached classes and counts match the tasks. An invariant check uses this: it
+    /// rebuilds them from scratch, and compares.
     pub fn is_consistent(&self) -> bool {
         let mut fresh = TaskSet::default();
         self.all.values().for_each(|task| fresh.index(task));

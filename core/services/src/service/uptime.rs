@@ -14,12 +14,15 @@ pub(super) fn min_uptime(app: &App, config: &Config) -> Duration {
 }
 
 impl Service {
-    /// Whether a task that is launched from `app` now must reach the minimum uptime.
+    /// Whether a task that is launched from `app` now counts as ready only after it has run for the
+    /// minimum uptime. That keeps a version which crashes soon after starting from replacing
+    /// working tasks.
     pub(super) fn needs_min_uptime(&self, app: &App, config: &Config) -> bool {
         if min_uptime(app, config).is_zero() {
             return false;
         }
-        // A deployment must not succeed in the moment between two crashes.
+        // Tasks have crashed during this deployment, which must not succeed in the moment between
+        // two crashes.
         if let Some((_, began)) = self.action
             && self.was_delayed_since(began)
         {

@@ -104,6 +104,7 @@ impl Reservations {
 }
 
 impl Service {
+    /// Writes the record of each of the app's reservations.
     pub(super) fn store_reservations(&self, writes: &mut crate::Writes) {
         for (name, reservation) in &self.reservations.all {
             let record = wire::encode(&(&self.id, reservation));
@@ -118,8 +119,9 @@ impl Service {
         }
     }
 
-    /// Marks the reservations that have tasks as occupied, and starts the timeouts of unconfirmed
-    /// idle ones. Call this once, after all tasks and reservations were restored.
+    /// Marks the restored reservations that have a task as occupied. For each idle one that no
+    /// offer has confirmed yet, starts the timeout after which its request counts as lost. A new
+    /// leader calls this once, after all tasks and reservations were restored.
     pub(super) fn occupy_reservations(&mut self, now: Now, shared: &mut Shared) {
         if self.reservations.all.is_empty() {
             return;
@@ -133,7 +135,8 @@ impl Service {
         }
     }
 
-    /// Starts the timeout for a reservation, unless it is already known to exist.
+    /// Starts the timeout after which the request for a reservation counts as lost, unless an offer
+    /// or a task has already shown that the reservation exists.
     fn await_confirmation(&self, key: &Arc<str>, now: Now, shared: &mut Shared) {
         if !self.reservations.all[key].is_confirmed {
             let timer = Timer::Reservation(self.id.clone(), Arc::clone(key));
@@ -142,7 +145,9 @@ impl Service {
         }
     }
 
-    /// Records the reservation of a task that is being launched.
+    /// Records that `task` is being launched on the reservation `key`, which is either new or idle.
+    /// Marks the reservation as occupied, and stores it with the task's version and the actual
+    /// sizes of the volumes in `resources`.
     pub(super) fn use_reservation(
         &mut self,
         key: &Arc<str>,
@@ -151,6 +156,7 @@ impl Service {
         cx: &mut Context<'_>,
     ) {
         let is_new = !self.reservations.all.contains_key(key);
+        // The constraints of an app with volumes count its reservations, not its tasks.
         if is_new && let Some(census) = self.tasks.census_mut() {
             census.add(&task.agent);
         }
@@ -220,6 +226,8 @@ impl Service {
             .is_some_and(|reservation| reservation.is_unverified)
     }
 
+    /// Sets and stores whether the record of a reservation is *unverified*: it comes from a backup
+    /// of the masters, and no offer or task has confirmed it since.
     pub fn set_unverified(&mut self, key: &str, is_unverified: bool, cx: &mut Context<'_>) {
         if let Some(reservation) = self.reservations.all.get_mut(key)
             && reservation.is_unverified != is_unverified
@@ -244,7 +252,7 @@ impl Service {
             self.move_to_new_agent_id(key, agent_id, cx);
         }
         self.confirm(key, cx);
-        self.trim(key, agent_id, cx);
+        self.trim_reservation(key, agent_id, cx);
     }
 
     /// The keys and agents of all reservations.
@@ -260,7 +268,9 @@ impl Service {
         tasks.find(|task| task.reservation.as_ref() == Some(key))
     }
 
-    /// Whether the new version has already run on a reservation.
+    /// Whether a task of the new version of a held rolling update has already run on the
+    /// reservation `key`. It may have changed the data, so the previous version should not get
+    /// those volumes.
     fn is_upgraded(&self, key: &str) -> bool {
         let ran = self.reservations.all[key].ran;
         // Any version after the fallback counts, such as a canary that was itself replaced.
@@ -273,13 +283,14 @@ impl Service {
     }
 
     /// The number of idle reservations on which the new version has already run.
-    pub(super) fn upgraded_idle(&self) -> usize {
+    pub(super) fn upgraded_idle_count(&self) -> usize {
         let idle = self.reservations.idle();
         idle.filter(|(key, _)| self.is_upgraded(key)).count()
     }
 
-    /// Returns the idle reservations on which the missing tasks will be launched. While a rolling
-    /// update is held, each version prefers those on which it has run.
+    /// Returns the key and agent of the idle reservations on which the missing tasks will be
+    /// launched, at most one for each. While a rolling update waits for approval, each version
+    /// prefers the reservations on which it has run.
     pub(super) fn next_idle(&self) -> Vec<(Arc<str>, Arc<Agent>)> {
         let mut idle: Vec<_> = self.reservations.idle().collect();
         if self.is_held() {
@@ -292,8 +303,12 @@ impl Service {
             .collect()
     }
 
-    /// Detaches a reservation from the app. The caller must record its new owner in the same step.
+    /// Removes the reservation `name` from the app, without deleting its volumes, and returns what
+    /// is needed to attach it again. The caller must record in the same step what becomes of it,
+    /// such as that it is kept or deleted. Returns `None` if the app has no such reservation.
     pub fn detach(&mut self, name: &Arc<str>, cx: &mut Context<'_>) -> Option<Detached> {
+        // `occupy` takes it out of the idle set. A reservation with a task keeps counting for the
+        // constraints until that task has stopped.
         let is_idle = self.reservations.occupy(name);
         let reservation = self.reservations.all.remove(name)?;
         if is_idle && let Some(census) = self.tasks.census_mut() {
@@ -301,7 +316,9 @@ impl Service {
         }
         self.is_woken = true;
         cx.step.delete(key(RESERVATION, name));
+        // Request offers, so that the reservation is seen and handled in its new state.
         cx.shared.sweep(cx.now);
+        // An unreachable task without its volume is given up at once.
         if let Some(task) = self.task_on(name)
             && task.unreachable_since.is_some()
         {
@@ -330,7 +347,8 @@ impl Service {
         })
     }
 
-    /// Attaches a reservation to the app. This is the opposite of [`Self::detach`].
+    /// Gives the app an existing reservation with its volumes, and stores it, so that a task can be
+    /// launched on it. This is the opposite of [`Self::detach`].
     pub fn attach(&mut self, key: &Arc<str>, detached: Detached, cx: &mut Context<'_>) {
         let Detached {
             agent,
@@ -350,11 +368,13 @@ impl Service {
             is_unverified: false,
         };
         self.reservations.restore(Arc::clone(key), reservation);
-        match occupied {
-            Some(_) => drop(self.reservations.occupy(key)),
-            None => self.await_confirmation(key, cx.now, cx.shared),
+        if occupied.is_some() {
+            self.reservations.occupy(key);
+        } else {
+            self.await_confirmation(key, cx.now, cx.shared);
         }
         self.store_reservation(key, cx);
+        // The constraints count reservations, so have their counts rebuilt.
         self.tasks.drop_census();
         self.is_woken = true;
     }
@@ -397,8 +417,10 @@ impl Service {
         }
     }
 
-    /// Whether enough of an idle reservation is offered to launch on it. The containers of a pod
-    /// are freed before its executor, which has the volumes.
+    /// Whether enough of the idle reservation `key` is offered on the agent `on` to launch a task
+    /// on it. Volumes that are known to exist must all be in the offer: the containers of a pod are
+    /// freed before its executor, which has the volumes. Otherwise any part of the reservation is
+    /// enough, because the launch can create the volumes.
     pub(super) fn is_offered(&self, key: &str, on: &AgentId, needs: &Needs, pool: &Pool) -> bool {
         if self.reservations.all[key].has_run {
             pool.has_volumes(key, on, needs)
@@ -417,21 +439,29 @@ impl Service {
         }
     }
 
-    /// Returns the agent of each instance of an app with volumes, for its constraints: one for each
-    /// reservation, and one for each task that is still stopping on a detached reservation.
-    pub(super) fn resident_agents(&self) -> Vec<Arc<Agent>> {
+    /// Returns the agents that the placement constraints of an app with persistent volumes count as
+    /// occupied, once for each instance. Such an instance keeps its place while it has no task, so
+    /// reservations are counted instead of tasks. A task that is still stopping on a reservation
+    /// that was detached from the app counts too. Empty for an app without volumes.
+    pub(super) fn agents_of_resident_instances(&self) -> Vec<Arc<Agent>> {
         if !self.is_resident() {
             return Vec::new();
         }
         let all = &self.reservations.all;
-        let is_wiped =
-            |task: &&Arc<Task>| task.reservation.iter().any(|key| !all.contains_key(key));
-        let ending = self.tasks.all().values().filter(is_wiped);
-        let reserved = all.values().map(|reservation| &reservation.agent);
-        reserved
-            .chain(ending.map(|task| &task.agent))
-            .cloned()
-            .collect()
+        let mut agents = Vec::new();
+        for reservation in all.values() {
+            agents.push(Arc::clone(&reservation.agent));
+        }
+        for task in self.tasks.all().values() {
+            let is_detached = task
+                .reservation
+                .as_ref()
+                .is_some_and(|key| !all.contains_key(key));
+            if is_detached {
+                agents.push(Arc::clone(&task.agent));
+            }
+        }
+        agents
     }
 
     pub(super) fn is_resident(&self) -> bool {
@@ -440,12 +470,13 @@ impl Service {
             .is_some_and(|definition| definition.app.is_resident())
     }
 
-    /// Marks the reservation of a removed task as idle.
+    /// Marks the reservation of a task that has just ended as idle, so that the app's next task is
+    /// launched on the same volumes.
     pub(super) fn vacate_reservation(&mut self, task: &Task, cx: &mut Context<'_>) {
         let Some(key) = &task.reservation else { return };
         let Some(reservation) = self.reservations.all.get_mut(key) else {
-            // The reservation was detached. Request offers, so that its new owner sees it now that
-            // the task has stopped.
+            // The reservation was detached from the app. Request offers, so that it can be shrunk
+            // or deleted now that the task has stopped.
             cx.shared.sweep(cx.now);
             if self.is_resident()
                 && let Some(census) = self.tasks.census_mut()
@@ -454,6 +485,7 @@ impl Service {
             }
             return;
         };
+        // A reservation that a scale-down has freed is reused after all other idle ones.
         reservation.is_stopped = task.kill == Some(KillCause::Scaled);
         reservation.stopped_at = cx.now.wall;
         self.reservations
@@ -463,17 +495,16 @@ impl Service {
         self.await_confirmation(key, cx.now, cx.shared);
     }
 
-    /// Handles the timeout of a requested reservation. Returns true if it never appeared, so that
-    /// the request counts as lost.
+    /// Handles the timeout of a reservation that was requested from the master. Returns true if no
+    /// offer or task has shown it, so that the request counts as lost and the caller abandons it.
+    /// Restarts the timeout instead if no offer could have shown it yet.
     pub fn on_reservation_timer(&mut self, key: &Arc<str>, cx: &mut Context<'_>) -> bool {
-        let Some(reservation) = self
-            .reservations
-            .all
-            .get(key)
-            .filter(|reservation| !reservation.is_confirmed)
-        else {
+        let Some(reservation) = self.reservations.all.get(key) else {
             return false;
         };
+        if reservation.is_confirmed {
+            return false;
+        }
         // A reservation from a backup may have been used since, on an agent that is now absent.
         let is_hidden =
             self.is_unverified(key) && cx.shared.pool.agent(&reservation.agent.id).is_none();
@@ -492,7 +523,8 @@ impl Service {
         chosen.map(|(key, _)| Arc::clone(key)).collect()
     }
 
-    /// Whether each reservation either is idle or has exactly one task, on its own agent.
+    /// Whether each reservation either is idle or has exactly one task, on its own agent. An
+    /// invariant check uses this.
     pub fn has_consistent_reservations(&self) -> bool {
         let all = &self.reservations.all;
         let tasks = self.tasks.all().values();

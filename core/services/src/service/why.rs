@@ -34,6 +34,7 @@ impl Service {
         let mut count = self.missing;
         if definition.app.every_agent {
             let agents = pool.agents().take(agents_max);
+            // An every-agent app waits for each known agent that suits it and has no task yet.
             let current = agents.filter(|agent| !pool.may_be_previous_id(&agent.id));
             let empty = current.filter(|agent| census.admits(agent)).count();
             count = count.max(empty);
@@ -48,6 +49,7 @@ impl Service {
         let demand = Demand::new(&queued.needs, count);
         let mut explanation = pool.explain(now, &demand, census, &queued.waiting, agents_max);
         let delay_left = self.delay_left(now);
+        // Replace the explanation about offers if there is a more specific cause.
         if let Some(wait) = self.data_wait(shared) {
             explanation.sentence = wait.text;
         } else if let Some(why) = self.why_no_secret(shared) {
@@ -86,8 +88,9 @@ impl Service {
         shared.secrets.why_waiting(self.secret_names())
     }
 
-    /// Explains a current backoff in the past tense. Unlike [`Service::why_delayed`], the sentence
-    /// stays true, so it can be stored.
+    /// Returns a sentence for the record of a failed deployment, if launches are being delayed
+    /// because tasks keep failing. Unlike that of [`Service::why_delayed`], it is in the past tense
+    /// and stays true, so it can be stored.
     pub fn why_ended(&self, now: Now) -> Option<String> {
         let last = self.last_failure.as_deref()?;
         if self.delay_left(now).is_zero() {
@@ -106,21 +109,23 @@ impl Service {
         }
     }
 
-    /// Returns the last failure if the newest task that is not ready yet was launched as a retry
-    /// after it.
+    /// Returns the app's last task failure if a task that is not ready yet is a retry after it: the
+    /// failure is from the active configuration, and the task was launched soon afterwards. The
+    /// explanation of why the app waits then mentions that failure.
     fn retried_failure(&self) -> Option<&Failure> {
         let failure = self.last_failure.as_deref()?;
         let active = self.active.as_ref()?;
         let is_pending = |c: Class| (Condition::Staging..Condition::Ready).contains(&c.condition);
         let (staged_at, _) = self.tasks.least_useful(is_pending)?.last()?;
+        // This returns `None` if the task was launched before the failure.
         let waited = Duration::from_millis(u64::try_from(staged_at.0 - failure.at.0).ok()?);
         let is_retry = failure.version >= active.last_config_change_at
             && waited <= active.app.backoff.max.saturating_add(RETRY_WITHIN);
         is_retry.then_some(failure)
     }
 
-    /// Summarises what the app's existing tasks are waiting for, such as checks, kills and load
-    /// balancers.
+    /// Returns one sentence for users that lists what the app's existing tasks are waiting for,
+    /// such as checks, kills and load balancers. `None` if they wait for nothing.
     pub fn why_unsettled(&self, balancers: &Balancers) -> Option<String> {
         let count = |condition| self.tasks.count(|class| class.condition == condition);
         let starting = count(Condition::Staging) + count(Condition::Starting);

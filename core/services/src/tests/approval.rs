@@ -8,7 +8,7 @@ fn web(canaries: u32, cmd: &str) -> App {
     web
 }
 
-/// The commands of the tasks, in order.
+/// Returns the sorted commands of the app's tasks, which show the version of each.
 fn versions(bench: &Bench) -> String {
     let tasks = bench.view("/shop/web").tasks;
     let mut commands: Vec<String> = tasks

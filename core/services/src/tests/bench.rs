@@ -20,14 +20,14 @@ pub struct Bench {
     pub entries: Entries,
     pub now: Now,
     pub agents: usize,
-    /// The agents before this one send no offers.
+    /// The index of the first agent that sends offers.
     pub first_agent: usize,
-    /// Added to the next offer of each agent.
+    /// The reserved resources that are added to the next offer of each agent.
     pub reserved: BTreeMap<AgentId, Resources>,
     pub launched: Vec<Arc<TaskInfo>>,
     pub operations: Vec<ResourceOperation>,
     pub executors: Vec<Arc<ExecutorInfo>>,
-    /// The calls apart from those for offers and kills.
+    /// The scheduler's calls to the master, apart from those for offers and kills.
     pub calls: Vec<Call>,
     /// The role of the next offers, if it is not the scheduler's.
     pub role: Option<Role>,
@@ -36,7 +36,7 @@ pub struct Bench {
     pub message: &'static str,
     pub probes: Vec<Probe>,
     pub events: Vec<Event>,
-    /// The ids of the operations that have one.
+    /// The ids that the scheduler gave to its operations. Operations without an id are left out.
     pub operation_ids: Vec<OperationId>,
     /// The tasks that were reported in a terminal state.
     pub ended: BTreeSet<TaskId>,
@@ -96,7 +96,7 @@ impl Bench {
         bench
     }
 
-    /// A new leader starts from what is stored.
+    /// Simulates a failover: a new leader starts from the stored entries.
     pub fn fail_over(&mut self) {
         self.elect();
         self.event(&MasterEvent::Reconciled);
@@ -152,7 +152,8 @@ impl Bench {
     /// Checks that regenerating the entries from the state gives the same export as the stored
     /// entries.
     fn check_export(&self) {
-        // Some tests have many tasks, and one removes the definitions to which entries refer.
+        // Skip the check in tests with many tasks, where it is slow, and in the test that deletes
+        // the stored definitions.
         let is_definition = |key: &String| key.starts_with(keys::DEFINITION);
         if self.entries.len() > 200 || !self.entries.keys().any(is_definition) {
             return;
@@ -190,7 +191,7 @@ impl Bench {
         self.step(|services, now, step| services.on_event(now, event, step));
     }
 
-    /// A request that is rejected must change nothing.
+    /// Sends a request, and checks that it changes nothing if it is rejected.
     pub fn request(&mut self, request: Request) -> Answer {
         let before = (self.entries.clone(), self.events.len());
         let answer = self.step(|services, now, step| services.on_request(now, request, step));

@@ -41,7 +41,8 @@ fn no_task_is_killed_for_a_size_that_its_agent_has_no_room_for() {
             .why("/db")
             .contains("another 901 MiB of memory on host")
     );
-    // The addition is reserved, and returned if the rolling update is undone before its next offer.
+    // The additional resources are reserved, and are released again if the rolling update is undone
+    // before its next offer.
     let larger = put(&sized("/db", 900, 200));
     host.bench.try_change(larger, true).expect("forced");
     host.run(1);
@@ -117,7 +118,8 @@ fn a_kept_volume_holds_only_disk_and_can_be_taken_back() {
         ([1, 100, 100], first.clone())
     );
 
-    // A new app starts empty, and can still get the earlier volume.
+    // A new app with the same id starts on an empty volume. The removed app's volume can still be
+    // attached to it.
     host.bench.change(Change::DeleteApp(path("/db")));
     host.change(put(&sized("/db", 100, 150)));
     assert_ne!(host.used(), first);
@@ -291,7 +293,8 @@ fn no_instance_starts_on_a_volume_that_was_scaled_away() {
     };
     let mut host = Host::with(&db(4));
     host.change(put(&db(1)));
-    // Keys are random, so only several rounds show that they do not decide.
+    // Volume keys are random, so it takes several rounds to show that their order does not decide
+    // which volume the instance uses.
     for _ in 0..5 {
         let used = in_use(&host);
         host.change(Change::DeleteApp(path("/db")));
@@ -301,7 +304,7 @@ fn no_instance_starts_on_a_volume_that_was_scaled_away() {
         host.change(Change::Attach { volumes, replace });
         assert_eq!(in_use(&host), used);
 
-        // These are the steps of a move.
+        // Move the volume step by step: suspend the app, create a spare, and attach the spare.
         host.bench.wait(SECOND);
         host.change(put(&db(0)));
         let Ok(Reply::Spare(key)) = host.bench.request(Request::Spare(path("/db"), agent_id()))

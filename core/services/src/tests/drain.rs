@@ -10,13 +10,14 @@ fn report(bench: &mut Bench, name: &str, removed: &[TaskId]) -> Answer {
     })
 }
 
-/// Registers load balancers, and decides to kill the only task of an app.
+/// Registers load balancers, and scales an app to zero so that its only task is to be killed.
 fn draining(names: &[&str]) -> (Bench, Vec<TaskId>) {
     let mut bench = Bench::new();
     bench.deploy(&app("/web", 1));
     let ids = bench.task_ids("/web");
     for name in names {
-        // A confirmation counts only after the decision.
+        // This only registers the load balancer. Its confirmation of the task does not count,
+        // because the scheduler has not decided to kill the task yet.
         report(&mut bench, name, &ids).expect("accepted");
     }
     bench.change(put(&app("/web", 0)));

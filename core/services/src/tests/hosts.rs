@@ -15,13 +15,13 @@ pub struct Machine {
     pub agent_id: AgentId,
     pub hostname: String,
     pub total: Resources,
-    /// What the master reports for its tasks while the agent is away.
+    /// Set while the agent is absent: the state that the master reports for its tasks.
     pub away: Option<TaskState>,
 }
 
 pub struct Host {
     pub bench: Bench,
-    /// The first one is named `host`.
+    /// The machines that run agents. The first one has the host name `host`.
     pub machines: Vec<Machine>,
     pub framework_id: &'static str,
     /// The states of agent ids that no machine has any more.
@@ -118,7 +118,8 @@ impl Host {
         self.run(6);
     }
 
-    /// In each round of a second, the agents offer what is free, and tasks start and end.
+    /// Simulates rounds of one second each, in which the agents offer their free resources, and
+    /// tasks start and stop.
     pub fn run(&mut self, rounds: usize) {
         for _ in 0..rounds {
             for index in 0..self.machines.len() {
@@ -140,7 +141,8 @@ impl Host {
                     None => Some(retired.iter().find(|(id, _)| id == agent_id)?.1),
                 }
             });
-            // The totals of the machines have taken the place of this list.
+            // Offers come from each machine's `total`, so the bench's own list of reserved
+            // resources is not needed.
             self.bench.reserved.clear();
         }
     }
@@ -226,7 +228,8 @@ impl Host {
         key_of(&self.used())
     }
 
-    /// The steps of `tepui volumes restore` for an app with one instance. Returns the new volume.
+    /// Performs the steps of `tepui volumes restore` for an app with one instance. Returns the new
+    /// volume.
     pub fn restore(&mut self, id: &str, agent_id: &AgentId) -> Arc<str> {
         let spare = self
             .bench

@@ -1,4 +1,4 @@
-//! The result of a check ends with its container.
+//! A container's check result is cleared when that container stops.
 
 use super::pods::{launch, pod};
 use super::*;

@@ -7,7 +7,7 @@ use tepui_core::scheduler::Event as MasterEvent;
 use tepui_core::scheduler::replicated::Replicated;
 use tepui_workload::Port;
 
-/// The containers `a` and `b`. The second one has the port.
+/// Returns a pod with the containers `a` and `b`, of which `b` has the pod's only port.
 pub(super) fn pod(id: &str, instances: u32, cmd: &str) -> App {
     let container = |name: &str, port_count| PodContainer {
         cmd: Some(cmd.into()),

@@ -30,7 +30,8 @@ fn ready(app: &App) -> Bench {
     bench
 }
 
-/// The new tasks never start.
+/// Launches the two new tasks but never reports them as running, until the deployment has missed
+/// its deadline.
 fn miss_deadline(bench: &mut Bench) {
     assert_eq!(bench.offer().len(), 2);
     bench.wait(DEADLINE);

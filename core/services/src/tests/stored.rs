@@ -43,7 +43,8 @@ fn a_deployment_continues_with_or_without_the_field_that_some_builds_had() {
         let (_, stored) = entries
             .find(|(key, _)| key.starts_with(DEPLOYMENT))
             .unwrap();
-        // The record's length follows the version, and the field is the last byte but one.
+        // Replace the record's end, from `is_rollback` (its second-to-last byte) on. Then correct
+        // the record's length, which is the byte after the format version.
         let mut bytes = [&stored[..stored.len() - 2], is_rollback].concat();
         assert_eq!(usize::from(stored[2]), stored.len() - 3);
         bytes[2] = (bytes.len() - 3) as u8;

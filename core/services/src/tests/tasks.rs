@@ -109,7 +109,8 @@ fn an_unreachable_task_is_replaced_and_then_forgotten() {
     assert_eq!(bench.offer(), []);
     bench.wait(SECOND);
     assert_eq!(bench.start().len(), 1);
-    // It returns in time, so the younger task is the surplus one.
+    // The unreachable task returns before it is expunged, so its younger replacement is killed as
+    // surplus.
     bench.report(&first[0], TaskState::Running);
     bench.settle();
     assert_eq!(bench.task_ids("/web"), first);

@@ -148,7 +148,8 @@ fn an_app_on_every_agent_follows_the_cluster_and_is_upgraded_in_place() {
     bench.agents = 6;
     bench.settle();
     assert_eq!(bench.view("/logs").counts.running, 4);
-    // A version that fits nowhere costs one task, even after a failover.
+    // If the new version fits on no agent, the rolling update kills only one old task, even after a
+    // failover.
     let huge = App {
         cpus: tepui_core::resources::Scalar::from_units(1000),
         ..one.clone()
@@ -242,7 +243,8 @@ fn a_task_that_breaks_cluster_is_replaced_in_the_rack_of_the_others() {
     bench.agents = 1;
     bench.deploy(&together);
     let old = bench.task_ids("/web");
-    // The tasks of the restart choose another rack, and the rollback makes all tasks current.
+    // The restart launches its tasks in another rack. After the rollback, the tasks in both racks
+    // are up to date, so the new ones break the constraint.
     let restart = bench.change(Change::Restart(path("/web")));
     bench.first_agent = 1;
     bench.agents = 2;

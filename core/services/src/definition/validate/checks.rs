@@ -16,6 +16,8 @@ fn is_http_path(path: &str) -> bool {
 }
 
 impl Rules<'_> {
+    /// Validates the app's health checks, of which agents may run at most one, and its `check`,
+    /// whose result is only reported.
     pub(super) fn health_checks(&mut self) {
         if let Some(check) = &self.app.check {
             use HealthProtocol::{Command, MesosHttp, MesosTcp};
@@ -42,10 +44,12 @@ impl Rules<'_> {
         }
     }
 
+    /// Validates one check: its timing, its path, and its command or port. Problems are reported
+    /// under the JSON path `place`.
     fn health_check(&mut self, check: &HealthCheck, place: &str) {
         let path = |field: &str| format!("{place}/{field}");
-        let is_slow = check.interval >= INTERVAL_MIN;
-        self.require(is_slow, &path("intervalSeconds"), INTERVAL_MESSAGE);
+        let is_long_enough = check.interval >= INTERVAL_MIN;
+        self.require(is_long_enough, &path("intervalSeconds"), INTERVAL_MESSAGE);
         let has_time = !check.timeout.is_zero();
         self.require(has_time, &path("timeoutSeconds"), "must be above 0");
         let is_path = check.path.as_deref().is_none_or(is_http_path);
@@ -56,6 +60,7 @@ impl Rules<'_> {
         if check.protocol == HealthProtocol::Command {
             let command = check.command.as_deref().unwrap_or_default();
             let message = "A COMMAND health check must have a command.";
+            // Exactly one of a shell command and a list of arguments must be given.
             let has_one = command.trim().is_empty() != check.arguments.is_empty();
             self.require(has_one, &path("command"), message);
             return;
@@ -72,6 +77,7 @@ impl Rules<'_> {
         }
     }
 
+    /// Validates the app's readiness check, of which it may have at most one.
     pub(super) fn readiness_checks(&mut self) {
         let app = self.app;
         if !self.at_most(app.readiness_checks.len(), 1, "/readinessChecks") {
@@ -83,8 +89,8 @@ impl Rules<'_> {
         let path = |field: &str| format!("/readinessChecks(0)/{field}");
         self.require(!check.name.is_empty(), &path("name"), "must not be empty");
         self.require(is_http_path(&check.path), &path("path"), PATH_MESSAGE);
-        let is_slow = check.interval >= INTERVAL_MIN;
-        self.require(is_slow, &path("intervalSeconds"), INTERVAL_MESSAGE);
+        let is_long_enough = check.interval >= INTERVAL_MIN;
+        self.require(is_long_enough, &path("intervalSeconds"), INTERVAL_MESSAGE);
         self.require(
             !check.timeout.is_zero() && check.timeout < check.interval,
             &path("timeoutSeconds"),

@@ -15,6 +15,8 @@ const VOLUMES_MAX: usize = 100;
 const VOLUME_MIB_MAX: u64 = 1 << 30;
 
 impl Rules<'_> {
+    /// Validates the app's container, if it has one: its image, the settings that only one type of
+    /// container supports, and its volumes.
     pub(super) fn container(&mut self) {
         let Some(container) = &self.app.container else {
             return;
@@ -34,8 +36,8 @@ impl Rules<'_> {
             let message = "GPUs need a container of type MESOS";
             self.require(self.app.gpus == 0, "/gpus", message);
             let message = "is only supported if the container's type is MESOS";
-            let is_usual = self.app.linux == LinuxInfo::default();
-            self.require(is_usual, "/container/linuxInfo", message);
+            let has_default_linux_info = self.app.linux == LinuxInfo::default();
+            self.require(has_default_linux_info, "/container/linuxInfo", message);
             self.require(!self.app.tty, "/tty", message);
         } else {
             let message = "is only supported if the type is DOCKER";
@@ -183,9 +185,9 @@ impl Rules<'_> {
 }
 
 impl App {
-    /// Returns a problem if a volume is smaller than in `before`. `granted` returns the largest
-    /// actual size of the volume with an index, so a requested size that no agent could provide can
-    /// be lowered again.
+    /// Returns a validation problem if a persistent volume is smaller than in `before`, because
+    /// volumes can only grow. `granted` returns the largest actual size of the volume with an
+    /// index, so a requested size that no agent could provide can be lowered again.
     pub(crate) fn shrinkage(
         &self,
         before: &App,

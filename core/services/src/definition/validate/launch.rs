@@ -15,7 +15,8 @@ const ALL_BYTES_MAX: usize = 2 << 20;
 const BYTES_BESIDE_EACH: usize = 9;
 
 impl Rules<'_> {
-    /// Reports new violations of Linux's limits on arguments and variables.
+    /// Reports arguments and environment variables that are too long for Linux to start the app's
+    /// program, unless the stored definition `before` has the same problem.
     pub(super) fn launch(&mut self, before: Option<&App>) {
         let mut problems = problems(self.app);
         // Ignore problems that the stored app already has, so that it can still be suspended or

@@ -130,6 +130,8 @@ impl Rules<'_> {
         }
     }
 
+    /// Validates what the app runs: its command or arguments, variables, user, executor, and the
+    /// files that it fetches.
     fn command(&mut self) {
         let app = self.app;
         let has_cmd = app.cmd.is_some();
@@ -173,6 +175,7 @@ impl Rules<'_> {
         }
     }
 
+    /// Validates the app's CPUs and its number of instances.
     fn resources(&mut self) {
         let app = self.app;
         self.require(app.cpus.milli() > 0, "/cpus", "must be at least 0.001");
@@ -203,6 +206,7 @@ impl Rules<'_> {
         }
     }
 
+    /// Validates the app's placement constraints. `before` is the stored definition, if any.
     fn constraints(&mut self, before: Option<&App>) {
         let constraints = &self.app.constraints;
         if !self.at_most(constraints.len(), CONSTRAINTS_MAX, "/constraints") {

@@ -16,6 +16,7 @@ pub(super) fn are_unique<T: Ord>(mut items: impl Iterator<Item = T>) -> bool {
 /// Whether the non-zero port numbers are unique for each protocol. A number may occur once for TCP
 /// and once for UDP.
 fn are_distinct(ports: &[Port], number: impl Fn(&Port) -> u16) -> bool {
+    // Check all ports that use TCP, and then all that use UDP. A port can use both.
     [Protocol::Udp, Protocol::Tcp].into_iter().all(|without| {
         let others = ports.iter().filter(|port| port.protocol != without);
         are_unique(others.map(&number).filter(|number| *number != 0))
@@ -23,6 +24,7 @@ fn are_distinct(ports: &[Port], number: impl Fn(&Port) -> u16) -> bool {
 }
 
 impl Rules<'_> {
+    /// Validates the app's networks, and that its type of container supports them.
     pub(super) fn networks(&mut self) {
         let app = self.app;
         let kind = app.container.as_ref().map(|container| container.kind);
@@ -48,6 +50,8 @@ impl Rules<'_> {
         }
     }
 
+    /// Validates the app's ports: their number, that their names and numbers are unique, and the
+    /// networks that they name.
     pub(super) fn ports(&mut self) {
         let app = self.app;
         let is_host = app.network == Network::Host;

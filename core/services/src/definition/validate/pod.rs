@@ -84,7 +84,7 @@ impl Rules<'_> {
         self.require(are_unique(names), "/containers", "names must be unique");
         let ports = containers.iter().map(|own| own.port_count);
         let checks = containers.iter().filter(|own| own.has_health_check);
-        let is_divided = ports.fold(0, usize::saturating_add) == app.ports.len()
+        let belongs_to_containers = ports.fold(0, usize::saturating_add) == app.ports.len()
             && checks.count() == app.health_checks.len()
             && app
                 .health_checks
@@ -94,7 +94,7 @@ impl Rules<'_> {
                 .container
                 .iter()
                 .all(|own| own.kind == ContainerKind::Mesos);
-        if !is_divided {
+        if !belongs_to_containers {
             let message = "each port and each health check must belong to one container";
             return self.require(false, "/containers", message);
         }
@@ -132,6 +132,7 @@ impl Rules<'_> {
         }
     }
 
+    /// Validates a pod's volumes: their names, and that the source of each is valid or exists.
     fn pod_volumes(&mut self, pod: &Pod) {
         let names = pod.volumes.iter().map(|volume| &volume.name);
         self.require(are_unique(names), "/volumes", "names must be unique");

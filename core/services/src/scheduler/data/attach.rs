@@ -13,8 +13,9 @@ use alloc::vec::Vec;
 use core::cmp::Reverse;
 use tepui_core::resources::Scalar;
 
-/// Returns the sizes of a stray's volumes, in the order in which `app` defines them. Returns `None`
-/// unless the stray has exactly the volumes of `app`.
+/// Returns the sizes of a stray's volumes, in the order in which `app` defines them. A stray is a
+/// reservation that an agent offers, but for which no definition is stored. Returns `None` unless
+/// it has exactly the volumes of `app`, so this also checks that the app can use it.
 fn sizes_for(key: &str, stray: &Stray, app: &App) -> Option<Vec<Scalar>> {
     let wanted = app.persistent_volumes();
     if wanted.len() != stray.volumes.len() {
@@ -32,8 +33,10 @@ fn sizes_for(key: &str, stray: &Stray, app: &App) -> Option<Vec<Scalar>> {
 }
 
 impl Services {
-    /// Returns the app definition that belongs to an unattached volume. A stray has no stored
-    /// definition, so it gets the app's current one if the role and the paths match.
+    /// Returns the app definition with which the unattached volume `key` can be attached again. A
+    /// kept volume has the version that was stored with it. A stray (a volume that was found on an
+    /// agent) has none, so it gets the app's current definition if the role and the paths match.
+    /// Fails with a message for users otherwise.
     fn definition_of_unattached(&self, key: &str) -> Result<Arc<Definition>, Error> {
         let missing = || volume_error(format!("{key} is not a kept, replaced or spare volume."));
         if let Some(kept) = self.kept.get(key).filter(|kept| kept.agent.is_some()) {
@@ -68,8 +71,10 @@ impl Services {
         Ok(Arc::clone(definition))
     }
 
-    /// Validates [`crate::Change::Attach`]. Returns the newest of the definitions that the volumes
-    /// belonged to.
+    /// Validates a request to attach the unattached `volumes` to their app, in place of the
+    /// attached volumes `replace`. All must suit the same app, which must not end up with more
+    /// volumes than it can use. Returns the newest of the definitions that the volumes belonged to,
+    /// from which a removed app is created again.
     pub(in super::super) fn check_attach(
         &self,
         volumes: &BTreeSet<Arc<str>>,
@@ -113,7 +118,9 @@ impl Services {
         attached.map(|(key, _)| Arc::clone(key)).collect()
     }
 
-    /// Applies [`crate::Change::Attach`]: detaches `replace` and attaches `volumes`.
+    /// Applies [`crate::Change::Attach`]: detaches the volumes `replace` from their app and keeps
+    /// them, and attaches `volumes` instead. This may also resolve a *dispute*, in which the app
+    /// waits for a user to choose between copies of its data.
     ///
     /// The new volumes inherit the replaced ones' positions in the order of use, so that no
     /// instance starts on a volume that a scale-down had left idle.
@@ -132,7 +139,8 @@ impl Services {
         // dispute.
         let resolves_dispute = !volumes.iter().any(is_spare);
         let id = volumes.first().and_then(|key| PathId::of_volume(key));
-        // During a dispute, the replaced volume may have the data of another instance.
+        // During a dispute, the replaced volume may have the data of another instance, so it must
+        // not expire.
         let otherwise = match id.as_ref().and_then(|id| self.dispute_of(id)) {
             Some(_) => Retention::Indefinite,
             None => Retention::Timed,
@@ -141,6 +149,7 @@ impl Services {
             let retention = self.retention_without_app(key, otherwise);
             self.detach_as_replaced(key, retention, turn);
         }
+        // The time at which a scale-down stopped a volume's task determines its position.
         let in_order_of_use = |keys: &BTreeSet<Arc<str>>| {
             let mut ordered = BTreeSet::new();
             for key in keys {
@@ -165,8 +174,9 @@ impl Services {
         }
     }
 
-    /// Resolves an app's disputed volumes once a user has given every instance a volume. They are
-    /// then kept indefinitely, and no longer block the app.
+    /// Unblocks an app that waits for a user to choose between copies of its data, once the user
+    /// has attached a volume for every instance. The remaining ("disputed") volumes are then kept
+    /// indefinitely.
     fn end_disputes_if_decided(&mut self, id: &PathId, turn: &mut Turn<'_>) {
         let instances = self
             .catalog
@@ -185,7 +195,8 @@ impl Services {
         }
     }
 
-    /// Keeps an unattached volume until a user wipes or undeletes it, without blocking its app.
+    /// Keeps an unattached volume until a user wipes or undeletes it, without blocking its app. The
+    /// volume is either a kept one or a stray, so only one of the two updates applies.
     fn keep_indefinitely(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) {
         self.set_retention(key, Retention::Indefinite, turn);
         if let Some(mut stray) = self.data.strays.get(key).cloned() {
@@ -205,8 +216,9 @@ impl Services {
         }
     }
 
-    /// Kills the task on an attached volume, detaches the volume, and keeps it as `Replaced`. Does
-    /// nothing if the app was removed or the volume is not attached.
+    /// Takes a volume away from its app without deleting the data: kills the task on it, detaches
+    /// it, and keeps it in the state `Replaced`. `retention` says whether it expires. Does nothing
+    /// if the app was removed or the volume is not attached.
     pub(super) fn detach_as_replaced(
         &mut self,
         key: &Arc<str>,
@@ -233,7 +245,9 @@ impl Services {
         self.keep(key, &definition, keeping, turn);
     }
 
-    /// Attaches a stray or kept volume to its app, if that app exists.
+    /// Attaches an unattached volume to the app that its key names, so that a task is launched on
+    /// its data. The volume is either a stray (found on an agent, without a stored definition) or
+    /// kept (detached earlier). Does nothing if the app does not exist.
     pub(in super::super) fn attach(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) {
         let definition = PathId::of_volume(key).and_then(|id| self.catalog.app(&id).cloned());
         let Some(definition) = definition else {
@@ -266,7 +280,8 @@ impl Services {
     }
 
     /// Handles [`crate::Request::SetAside`]: keeps the volume indefinitely, and lets its app
-    /// continue without it.
+    /// continue without it. The volume may be attached or unattached. Fails if it is unknown, is a
+    /// spare, or is used by a reachable task.
     pub(in super::super) fn set_aside(
         &mut self,
         key: &Arc<str>,
@@ -283,6 +298,7 @@ impl Services {
             }
             let retention = self.retention_without_app(key, Retention::Indefinite);
             self.detach_as_replaced(key, retention, turn);
+            // A clone of the volume's host may now provide the volume.
             self.shared.hosts.forget_copies(key, turn.step);
             return Ok(());
         }

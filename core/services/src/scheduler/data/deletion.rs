@@ -116,8 +116,9 @@ impl Services {
         orders.map(|record| Arc::clone(&record.deletion)).collect()
     }
 
-    /// Schedules the deletion of a volume in any state. A task may still be stopping on it; the
-    /// data is destroyed when the agent next offers it.
+    /// Schedules the deletion of a volume, whether it is attached to an app or not: replaces its
+    /// record by a stored deletion, and requests offers. The data is destroyed when the agent next
+    /// offers the volume, so a task may still be stopping on it.
     pub(in super::super) fn delete(
         &mut self,
         key: &Arc<str>,
@@ -162,13 +163,16 @@ impl Services {
         own.unwrap_or(&self.shared.config.role).clone()
     }
 
-    /// Removes the record of a stray, kept or attached volume, and returns where the volume is.
+    /// Removes the scheduler's record of the volume `key`, as the first step of its deletion, and
+    /// returns the agent and role under which to destroy it. A volume has exactly one of three
+    /// kinds of record. Returns `None` if it has none.
     fn remove_record(
         &mut self,
         app: &PathId,
         key: &Arc<str>,
         turn: &mut Turn<'_>,
     ) -> Option<Location> {
+        // A stray: a volume without a stored definition.
         if let Some(stray) = self.remove_stray(key, turn) {
             return Some(Location {
                 agent_id: stray.agent.id.clone(),
@@ -177,6 +181,7 @@ impl Services {
                 role: stray.role,
             });
         }
+        // A kept volume: a spare, or one that was detached from its app.
         if let Some(kept) = self.kept.get(key) {
             let definition = self.catalog.archive.get(app, kept.version);
             let role = self.role_of(definition.as_ref().map(|definition| &*definition.app));
@@ -188,6 +193,7 @@ impl Services {
                 exists: kept.is_confirmed,
             });
         }
+        // A volume that is attached to the app.
         let definition = self.services.get(app)?.active();
         let role = self.role_of(definition.map(|definition| &*definition.app));
         let detached = self.touch_service(app, turn, |service, cx| service.detach(key, cx))??;
@@ -199,7 +205,8 @@ impl Services {
         })
     }
 
-    /// Handles [`crate::Request::Wipe`].
+    /// Handles [`crate::Request::Wipe`]: schedules the deletion of a volume at a user's request.
+    /// Fails if the volume is unknown, or if it is attached and a task uses it.
     pub(in super::super) fn wipe_volume(
         &mut self,
         key: &Arc<str>,
@@ -218,9 +225,10 @@ impl Services {
         Ok(())
     }
 
-    /// Deletes the volumes that are still attached to a removed app. There are some only if
-    /// `keep_volumes` was zero when the app was removed.
-    pub(in super::super) fn delete_with_app(&mut self, id: &PathId, turn: &mut Turn<'_>) {
+    /// Schedules the deletion of the volumes that are still attached to a removed app. There are
+    /// some only if `keep_volumes` was zero when the app was removed. Otherwise they were detached
+    /// then, to be kept, and this does not affect them.
+    pub(in super::super) fn delete_attached_volumes(&mut self, id: &PathId, turn: &mut Turn<'_>) {
         let own = self
             .services
             .get(id)
@@ -238,7 +246,8 @@ impl Services {
         }
     }
 
-    /// Sends `DESTROY` for an offered reservation whose deletion is scheduled.
+    /// Sends `DESTROY` for an offered reservation whose deletion is scheduled, and remembers the
+    /// operation, so that its confirmation can complete the deletion.
     pub(super) fn carry_out_deletion(&mut self, key: &Arc<str>, agent_id: &AgentId, now: Now) {
         let Some(record) = self.data.deletions.orders.get(key) else {
             return;
@@ -247,9 +256,9 @@ impl Services {
         let cause = record.deletion.cause.name();
         let id = format!("{cause}.{}", UpdateId::draw(&mut self.shared.rng));
         let id = OperationId::new(&id).expect("a cause and a UUID form a valid operation id");
-        // A finished operation removes the deletion record only if it is tracked here. Keep the
-        // record for a reservation without volumes or from before a teardown: otherwise a later
-        // offer of its CPUs would look like another scheduler's reservation.
+        // Track the operation only if its success should remove the deletion record. The record
+        // must stay if the offer has no volumes, or is from before a teardown of the framework:
+        // otherwise a later offer of the reservation's CPUs would look like another scheduler's.
         let offered = self.shared.pool.offered(key, agent_id);
         if offered
             .is_some_and(|offered| offered.is_of_this_framework && !offered.volumes.is_empty())
@@ -285,9 +294,9 @@ impl Services {
         }
     }
 
-    /// Marks a deletion as no longer pending if its agent sends offers without the volume. This
-    /// happens when a previous leader received the confirmation. The record stays, in case the
-    /// volume reappears.
+    /// Marks pending deletions as done if their agent sends offers without the volume, and no task
+    /// is on it. This happens when a previous leader received the confirmation. The record stays,
+    /// in case the volume reappears. Call this when offers arrive.
     pub(super) fn notice_missing_deletions(&mut self, turn: &mut Turn<'_>) {
         let deletions = &self.data.deletions;
         let pool = &self.shared.pool;
@@ -299,6 +308,7 @@ impl Services {
                 pool.has_offer_from(id, &record.role) && pool.offers_volume(key, id).is_none()
             };
             let is_missing = if pool.agent(agent_id).is_some() {
+                // If this leader has sent the `DESTROY`, it waits for the confirmation instead.
                 !deletions.sent.contains_key(key) && lacks_volume(agent_id)
             } else {
                 // The host may return under a new id, and then never reports the deletion.
@@ -324,6 +334,7 @@ impl Services {
     }
 
     /// Removes the deletion record or the stray record of a volume, and cancels its expiry timer.
+    /// Call this when the agent has confirmed the deletion, or the record has expired.
     pub(in super::super) fn forget_volume(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) {
         let deletions = &mut self.data.deletions;
         if deletions.orders.remove(key).is_some() {

@@ -19,7 +19,8 @@ use tepui_workload::OfferedReservation;
 const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 
 impl Services {
-    /// Schedules the next round of probes `after` from now, unless an earlier one is scheduled.
+    /// Schedules the next query to the master about the agents of awaited volumes for `after` from
+    /// now, unless an earlier one is scheduled.
     fn plan_probes(&mut self, after: Duration, now: Now) {
         let at = now.mono + after;
         if self
@@ -41,9 +42,11 @@ impl Services {
         }
     }
 
-    /// Decides whether the agent that offers the volume `key` is the recorded agent `home` under a
-    /// new id. If not, it is recorded as a possible clone.
-    pub(super) fn is_successor(
+    /// Decides whether the agent that offers the volume `key` may take it over from `home`, the
+    /// agent on which it is recorded. It may if it is the same host under a new id, which requires
+    /// that `home` is absent. Otherwise it may be a clone with older data: this is recorded, a
+    /// query for the state of `home` is scheduled, and the result is false.
+    pub(super) fn accept_as_successor(
         &mut self,
         key: &Arc<str>,
         home: &AgentId,
@@ -74,6 +77,7 @@ impl Services {
                 hosts.mark_copy(key, agent, turn.step);
                 false
             }
+            // The recorded agent is absent, so accept any agent that is not a known clone.
             Some(_) => !hosts.is_copy(key, agent),
         };
         if is_successor {
@@ -86,7 +90,8 @@ impl Services {
     }
 
     /// Queries the master for the state of each agent whose volume an app waits for, or whose
-    /// volume a second agent offers. Repeats periodically while there are such agents.
+    /// volume a second agent offers. Repeats periodically while there are such agents. The query
+    /// reconciles a made-up task on the agent, and the master's answer shows the agent's state.
     pub(in super::super) fn probe_hosts(&mut self, turn: &mut Turn<'_>) {
         let services = &self.services;
         let hosts = &mut self.shared.hosts;
@@ -119,7 +124,9 @@ impl Services {
         self.plan_probes(PROBE_INTERVAL, turn.now);
     }
 
-    /// Handles the master's answer to a probe.
+    /// Handles the master's answer to a probe: a made-up task that was reconciled to learn the
+    /// state of an agent with volumes. Records the agent as absent or as registered. Ignores the
+    /// answer to an earlier probe.
     pub(in super::super) fn on_host_answer(&mut self, status: &TaskStatus, turn: &mut Turn<'_>) {
         let Some(agent_id) = &status.agent_id else {
             return;
@@ -147,7 +154,8 @@ impl Services {
         self.record_absence(agent_id, kind, status, turn);
     }
 
-    /// Records that an agent is not in the cluster.
+    /// Records that an agent with volumes is not in the cluster, since the time in `status` or else
+    /// since now.
     fn record_absence(
         &mut self,
         agent_id: &AgentId,
@@ -214,7 +222,8 @@ impl Services {
         }
     }
 
-    /// Forgets the agents that have no volumes any more.
+    /// Drops the records of absent and cloned agents that no longer concern any attached, kept or
+    /// stray volume. Runs periodically, so that those records do not grow forever.
     pub(in super::super) fn forget_unused_hosts(&mut self, turn: &mut Turn<'_>) {
         if self.shared.hosts.is_empty() {
             return;

@@ -64,7 +64,8 @@ pub(super) struct Keeping {
     pub retention: Retention,
 }
 
-/// Loads the kept volumes, and sets their expiry timers.
+/// Loads the kept volumes (those of removed apps, replaced ones, and spares) under a new leader.
+/// Restores their references to definitions in the archive, and their expiry timers.
 pub fn restore(
     now: Now,
     entries: &Entries,
@@ -90,9 +91,12 @@ pub fn restore(
 }
 
 impl Services {
-    /// Stores the record of a kept volume, and cancels its expiry unless its retention is `Timed`.
+    /// Adds or updates the record of a kept (unattached) volume, and stores it. Cancels its expiry
+    /// unless its retention is `Timed`. The volume's app converges afterwards, because the record
+    /// may block or unblock its launches.
     fn put_kept(&mut self, key: &Arc<str>, mut kept: Kept, turn: &mut Turn<'_>) {
         if kept.retention != Retention::Timed {
+            // Release 0.2.0 ignores the retention, and would delete the volume at `until`.
             kept.until = after(turn.now.wall, NO_END);
             self.shared.timers.cancel(&Timer::Kept(Arc::clone(key)));
         }
@@ -134,7 +138,8 @@ impl Services {
         }
     }
 
-    /// Schedules a kept volume from a backup to expire at `until`.
+    /// Makes a kept volume expire at `until`, and sets its timer. This is for a record from a
+    /// backup of the masters, whose expiry was suspended or must be postponed.
     pub(super) fn resume_keep_time(&mut self, key: &Arc<str>, until: Wall, turn: &mut Turn<'_>) {
         let Some(mut kept) = self.kept.get(key).cloned() else {
             return;
@@ -146,8 +151,9 @@ impl Services {
         self.put_kept(key, kept, turn);
     }
 
-    /// Removes the record of a kept volume. The caller must record the reservation's new owner in
-    /// the same step.
+    /// Removes and returns the record of a kept (unattached) volume, and cancels its expiry. The
+    /// data is not deleted. The caller must record in the same step what becomes of the volume,
+    /// such as that it is attached or deleted.
     pub(super) fn remove_kept(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) -> Option<Kept> {
         let kept = self.kept.remove(key)?;
         self.data.lost.remove(key);
@@ -186,7 +192,9 @@ impl Services {
         self.delete(key, DeletionCause::Expired, turn);
     }
 
-    /// Detaches a reservation from its app, and adds it to the kept volumes.
+    /// Detaches a reservation from the app of `definition` without deleting its data, and adds it
+    /// to the kept volumes, from which a user can attach it again. `keeping` says why and for how
+    /// long it is kept.
     pub(super) fn keep(
         &mut self,
         key: &Arc<str>,
@@ -215,8 +223,10 @@ impl Services {
         self.add_kept(key, kept, keeping.time, turn);
     }
 
-    /// Keeps the volumes of an app that the change with the version `since` removes.
-    pub(in super::super) fn keep_all(
+    /// Detaches all volumes of an app that is being removed, and keeps them for the time
+    /// `keep_volumes`, so that the removal can be undone. `since` is the version of the change that
+    /// removes the app.
+    pub(in super::super) fn keep_volumes_of_removed(
         &mut self,
         app: &Definition,
         since: Version,
@@ -229,6 +239,7 @@ impl Services {
             retention: Retention::Timed,
         };
         if keeping.time.is_zero() {
+            // The volumes stay attached, and are deleted once the app's tasks have stopped.
             return;
         }
         let service = self.services.get(&app.app.id);
@@ -245,8 +256,9 @@ impl Services {
         left.map(|(key, _)| Arc::clone(key)).collect()
     }
 
-    /// Handles [`crate::Request::Spare`]: records empty volumes for one instance of an app, to be
-    /// created on an agent. Returns their key.
+    /// Handles [`crate::Request::Spare`]: records a *spare*, which is a set of empty volumes for
+    /// one instance of an app, to be filled and attached later. They are created when `agent_id`
+    /// next sends an offer, and expire after a day. Returns their key.
     pub(in super::super) fn add_spare(
         &mut self,
         id: &PathId,
@@ -287,8 +299,10 @@ impl Services {
         Ok(key)
     }
 
-    /// Handles an offer of a kept reservation: releases everything but its volumes, and updates the
-    /// record.
+    /// Handles an offer of a kept reservation, which is one that is not attached to an app.
+    /// Releases its CPUs and memory, because only the volumes are kept, and records that the
+    /// volumes exist on the offering agent. For a spare that is being created, it first waits until
+    /// all volumes are offered.
     pub(super) fn on_kept_offered(
         &mut self,
         key: &Arc<str>,
@@ -337,7 +351,8 @@ impl Services {
         }
     }
 
-    /// Reserves and creates the spares whose agents have sent offers.
+    /// Creates the spares (empty volumes that a user requested ahead of time) that do not exist
+    /// yet, if their agents' offers have enough space. Call this when offers arrive.
     pub(in super::super) fn create_spares(&mut self, now: Now) {
         let Shared { pool, config, .. } = &mut self.shared;
         let mut is_waiting = false;
@@ -350,6 +365,7 @@ impl Services {
             let fit = pool.fit(now, key, on, &needs, config.principal.as_deref());
             if matches!(fit, Fit::Exact | Fit::Changed) {
                 is_waiting = true;
+                // Creating the volumes is a side effect of `reuse`. Its placement is not needed.
                 pool.reuse(key, on, &needs);
             }
         }

@@ -71,6 +71,7 @@ pub fn trace(tracer: &mut tepui_schema::Tracer) {
     tracer.trace::<kept::Kept>(KEPT);
 }
 
+/// Registers the types of the stored records about volumes, for the test that pins their format.
 #[cfg(test)]
 pub fn trace_records(tracer: &mut tepui_schema::Tracer) {
     use crate::keys::{ABSENT, AUTHORS, COPIES, DELETION, SEARCH, STRAY};
@@ -83,6 +84,8 @@ pub fn trace_records(tracer: &mut tepui_schema::Tracer) {
 }
 
 impl Records {
+    /// Loads the stored records about volumes under a new leader, and sets their timers. The
+    /// records of absent and cloned agents go into `shared`.
     pub(super) fn restore(
         now: Now,
         entries: &Entries,
@@ -121,7 +124,8 @@ fn restored_deadline(now: Now, end: Wall) -> Time {
     now.mono + Duration::from_millis(left).max(NEW_LEADER_WAITS)
 }
 
-/// Returns the entries of `volumes` that belong to the app `id`.
+/// Returns the entries of `volumes` that belong to the app `id`. A volume's key is the flattened id
+/// of its app, a dot and a UUID.
 fn of_app<'a, V>(
     volumes: &'a BTreeMap<Arc<str>, V>,
     id: &'a PathId,
@@ -134,7 +138,8 @@ fn of_app<'a, V>(
 }
 
 impl Services {
-    /// See [`Services::entries`].
+    /// Writes all records about unattached volumes, deletions and their agents.
+    /// [`Services::entries`] uses this to regenerate the stored entries.
     pub(super) fn store_all_data(&self, writes: &mut Writes) {
         for (name, kept) in &self.kept {
             writes.put(key(KEPT, name), wire::encode(kept));
@@ -186,13 +191,16 @@ impl Services {
             || self.shared.hosts.duplicates().len() > 0
     }
 
-    /// Compares the reservations in the offers with the records.
+    /// Handles the reservations in new offers, by comparing each with the scheduler's records. Also
+    /// records that the offering agents are present, and notices deleted volumes that are no longer
+    /// offered. Call this before tasks are placed on the offers.
     pub(super) fn review_reservations(&mut self, offers: &[Arc<Offer>], turn: &mut Turn<'_>) {
         for offer in offers {
             self.shared.hosts.set_present(&offer.agent_id, turn.step);
         }
         let is_first = !self.data.search.has_offers;
         self.data.search.has_offers = true;
+        // After a rescue of the masters, a new agent may have volumes that the backup lacks.
         if is_first || !self.shared.pool.new_agents().is_empty() {
             self.extend_search(turn.now);
         }
@@ -204,8 +212,9 @@ impl Services {
         }
     }
 
-    /// Handles one offered reservation according to its record: scheduled for deletion, unknown,
-    /// kept, stray or attached.
+    /// Handles one offered reservation according to the scheduler's record of it. It may be
+    /// scheduled for deletion, have no record, be kept (detached from its app), be a stray (without
+    /// a stored definition), or be attached to an app.
     fn review_reservation(
         &mut self,
         key: &Arc<str>,
@@ -218,13 +227,14 @@ impl Services {
         let Some(home) = self.recorded_agent_id(key).cloned() else {
             return self.on_unrecorded(key, offered, turn);
         };
-        // Ignore a clone's copy of the volume.
-        if home != offered.agent.id && !self.is_successor(key, &home, offered, turn) {
+        // Another agent than the recorded one offers the volume. Continue only if it is the same
+        // host under a new id, and ignore a clone's copy.
+        if home != offered.agent.id && !self.accept_as_successor(key, &home, offered, turn) {
             return;
         }
         if !offered.volumes.is_empty() {
             self.shared.hosts.on_volume_offered(&offered.agent.id);
-            self.verify(key, offered, turn);
+            self.verify_backup_record(key, offered, turn);
         }
         if self.kept.contains_key(key) {
             self.on_kept_offered(key, offered, turn);
@@ -245,7 +255,8 @@ impl Services {
         self.shared.sweep(now);
     }
 
-    /// Recomputes whether the state of an app's volumes blocks its launches. Call this before
+    /// Recomputes the app's data hold: the reason, if any, for which an app with volumes must not
+    /// launch tasks, because they could get an empty or older copy of its data. Call this before
     /// [`Service::converge`].
     pub(super) fn update_data_hold(&mut self, id: &PathId) {
         let active = self.services.get(id).and_then(|service| service.active());
@@ -275,7 +286,9 @@ impl Services {
         self.dispute_of(id).or(searching)
     }
 
-    /// Returns the hold for the app's most recently found disputed volume, if it has any.
+    /// Returns the reason to block an app's launches if it has a *disputed* volume: an unattached
+    /// one that may have newer data than its own, so that a user must choose. The result describes
+    /// the one that was found last.
     fn dispute_of(&self, id: &PathId) -> Option<DataHold> {
         let kept = of_app(&self.kept, id)
             .filter(|(_, volume)| volume.retention == Retention::Disputed)

@@ -34,6 +34,7 @@ const NO_PERMISSION: &[Rights] = &[Rights {
     acls: None,
 }];
 
+/// Loads, for each app, the stored permissions of the callers who last defined or scaled it.
 pub(super) fn restore(entries: &Entries) -> Result<BTreeMap<PathId, Authors>, DecodeError> {
     let mut all = BTreeMap::new();
     for (name, bytes) in keys::with_prefix(entries, AUTHORS) {
@@ -48,8 +49,9 @@ fn needs_disk(app: &App) -> bool {
 }
 
 impl Services {
-    /// Records the caller's permissions for each app that `plan` creates or changes. They later
-    /// decide whose kept volumes the app may reclaim.
+    /// Records the caller's permissions for each app that `plan` creates or changes, as those of an
+    /// *author* of the app. If the app later lacks disk space, the volumes of a removed app are
+    /// deleted for it only if all its authors could have wiped them.
     pub(in super::super) fn record_author(
         &mut self,
         plan: &Deployment,
@@ -77,10 +79,12 @@ impl Services {
                 apps: permissions.apps.clone(),
                 ..Rights::default()
             };
+            // An administrator may wipe every volume, and so restricts nothing.
             if !author.is_admin() && !authors.contains(&author) {
                 authors.push(author);
             }
             if authors.len() > AUTHORS_MAX {
+                // Bound the record's size by treating the authors as having no permissions.
                 authors = NO_PERMISSION.to_vec();
             }
             if self.shared.config.reclaim == Reclaim::Never || !needs_disk(&after.app) {
@@ -98,8 +102,10 @@ impl Services {
         }
     }
 
-    /// Returns the permissions of an app's authors. An app without a record comes from an earlier
-    /// release or an insecure cluster, and the `reclaim` setting decides for it.
+    /// Returns the permissions of an app's authors: the callers who last defined or scaled it. The
+    /// app may reclaim a kept volume only if all of them could wipe it, so an empty list allows
+    /// everything. An app without a record comes from an earlier release or an insecure cluster,
+    /// and the `reclaim` setting decides for it.
     fn authors_of(&self, id: &PathId) -> &[Rights] {
         match (self.data.authors.get(id), self.shared.config.reclaim) {
             (Some(authors), _) => authors,
@@ -125,8 +131,9 @@ impl Services {
         waiting == owner || self.authors_of(waiting).iter().all(may_wipe)
     }
 
-    /// For each agent, finds the first `waiting` app that would fit there without some kept
-    /// volumes, and deletes those volumes, oldest first.
+    /// Frees disk space for the `waiting` apps by deleting kept (unattached) volumes before they
+    /// expire. For each agent that offers such volumes, finds the first app that would fit there
+    /// without some of them and whose authors could wipe them, and deletes those, oldest first.
     pub(in super::super) fn reclaim(&mut self, waiting: &[PathId], turn: &mut Turn<'_>) {
         if !self.may_reclaim() {
             return;
@@ -143,6 +150,7 @@ impl Services {
                 offered.entry(agent_id).or_default().push(volume);
             }
         }
+        // Start with the agent that has the oldest volume.
         let mut agents = Vec::from_iter(offered);
         agents.iter_mut().for_each(|(_, volumes)| volumes.sort());
         agents.sort_by(|(_, one), (_, other)| one.cmp(other));

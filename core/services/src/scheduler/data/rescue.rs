@@ -41,7 +41,9 @@ pub(super) struct SearchState {
 }
 
 impl SearchState {
-    /// Loads the state of the last search. If the masters were just rescued, starts a new search.
+    /// Loads the state of the search for volumes that follows a rescue, in which the masters are
+    /// restored from a backup. If they were just rescued, starts a new search. Apps with volumes
+    /// launch nothing while a search is open.
     pub(super) fn restore(
         now: Now,
         entries: &Entries,
@@ -91,7 +93,9 @@ impl SearchState {
 }
 
 impl Services {
-    /// Call this first in each step. The first step after a rescue marks all records as unverified.
+    /// Marks the records of attached and kept volumes as unverified, if this is the first step
+    /// after the masters were restored from a backup (a rescue). The agents may have newer data, so
+    /// no volume expires until an offer has confirmed its record. Call this first in each step.
     pub(in super::super) fn notice_rescue(&mut self, turn: &mut Turn<'_>) {
         if !core::mem::take(&mut self.data.search.is_new) {
             return;
@@ -135,8 +139,8 @@ impl Services {
         }
     }
 
-    /// Extends the search, up to its limit. Call this when an agent or an unknown task appears,
-    /// because it may have volumes.
+    /// Extends the search for volumes after a rescue of the masters, if one is open, up to its
+    /// limit. Call this when an agent or an unknown task appears, because it may have volumes.
     pub(in super::super) fn extend_search(&mut self, now: Now) {
         if self.data.search.is_open() {
             let end = (now.mono + QUIET_FOR).min(self.data.search.ends_by);
@@ -144,8 +148,9 @@ impl Services {
         }
     }
 
-    /// Ends the search for volumes and unblocks the apps, or postpones that while more volumes may
-    /// appear.
+    /// Handles the timer of the search for volumes after a rescue of the masters. Ends the search,
+    /// which lets apps with volumes launch again. Postpones that while no agent has been seen, or
+    /// while unknown tasks are still being killed and the search is within its time limit.
     pub(in super::super) fn on_search_timer(&mut self, turn: &mut Turn<'_>) {
         // The volume of an unknown task is offered only after the task has been killed.
         let mut kills = self.shared.kills.tasks();
@@ -164,9 +169,11 @@ impl Services {
         self.touched.extend(self.services.keys().cloned());
     }
 
-    /// Checks a record from a backup against an offer of its volumes. If they disagree about
-    /// whether the volume is attached, it becomes disputed.
-    pub(super) fn verify(
+    /// Checks a volume's record against an offer of the volume, if the record comes from a backup
+    /// of the masters and is still unverified. If both agree on whether the volume is attached to
+    /// an app, the record counts as verified. Otherwise the volume becomes disputed, and its app
+    /// waits until a user decides which data to use.
+    pub(super) fn verify_backup_record(
         &mut self,
         key: &Arc<str>,
         offered: &OfferedReservation,
@@ -176,6 +183,7 @@ impl Services {
         let belongs_to_app = offered.has_other_resources;
         if let Some(kept) = self.kept.get_mut(key) {
             match kept.retention {
+                // The backup has the volume as unattached, but an app has used it since.
                 Retention::Unverified(_) if belongs_to_app => {
                     kept.since = Version(turn.now.wall);
                     self.set_retention(key, Retention::Disputed, turn);
@@ -201,6 +209,7 @@ impl Services {
                 service.set_unverified(key, false, cx);
             });
         } else {
+            // The backup has the volume as attached, but it was detached since.
             self.detach_as_replaced(key, Retention::Disputed, turn);
         }
     }

@@ -42,7 +42,8 @@ impl Stray {
     }
 }
 
-/// Loads the strays, and sets the expiry timers of abandoned ones.
+/// Loads the strays (volumes without a stored definition) under a new leader. Sets the expiry
+/// timers of abandoned ones, which were requested but never appeared.
 pub(super) fn restore(
     now: Now,
     entries: &Entries,
@@ -61,7 +62,8 @@ pub(super) fn restore(
 }
 
 impl Services {
-    /// Stores the record of a stray. Only an abandoned stray expires.
+    /// Adds or updates the record of a stray (a volume without a stored definition), and stores it.
+    /// Only the record of an abandoned one, which was requested but never appeared, expires.
     pub(super) fn put_stray(&mut self, key: &Arc<str>, stray: Stray, turn: &mut Turn<'_>) {
         let timer = Timer::Forget(Arc::clone(key));
         match stray.state {
@@ -82,8 +84,9 @@ impl Services {
         Some(stray)
     }
 
-    /// Handles an offered reservation that has no record. It is released if it has no volumes, and
-    /// recorded as an unknown stray otherwise.
+    /// Handles an offered reservation of which the scheduler has no record. One without volumes is
+    /// released. One with volumes may contain data, so it is recorded as an unknown stray, and its
+    /// app waits until a user decides about it. Reservations of other schedulers are left alone.
     pub(super) fn on_unrecorded(
         &mut self,
         key: &Arc<str>,
@@ -104,6 +107,7 @@ impl Services {
             return self.unreserve(key, &offered.agent.id, turn.now);
         }
         if app.is_none() {
+            // The key names no app, so there is none to record the volumes for.
             return;
         }
         let stray = Stray {
@@ -117,8 +121,8 @@ impl Services {
         self.on_stray_offered(key, offered, turn);
     }
 
-    /// Handles an offer of a stray's reservation: updates the record, and releases everything but
-    /// its volumes.
+    /// Handles an offer of a stray, which is a reservation without a stored definition: updates its
+    /// record from the offer, and releases everything but its volumes.
     pub(super) fn on_stray_offered(
         &mut self,
         key: &Arc<str>,
@@ -135,6 +139,8 @@ impl Services {
         stray.agent = Arc::clone(&offered.agent);
         stray.volumes.clone_from(&offered.volumes);
         match stray.state {
+            // Volumes that were given up as never created have appeared after all. Keep them,
+            // without blocking their app.
             StrayState::Abandoned => stray.state = StrayState::SetAside,
             // The record is from a backup, and the volumes were attached to an app since then.
             StrayState::SetAside
@@ -153,8 +159,9 @@ impl Services {
             .fit(turn.now, key, &offered.agent.id, &Needs::default(), None);
     }
 
-    /// Detaches a reservation that no offer or task ever confirmed, so that the app requests a new
-    /// one.
+    /// Gives up a requested reservation that no offer or task has confirmed in time: detaches it,
+    /// so that the app requests a new one. It is remembered as an abandoned stray, so that it does
+    /// not block the app if it appears after all.
     pub(in super::super) fn abandon(&mut self, id: &PathId, key: &Arc<str>, turn: &mut Turn<'_>) {
         let Some(service) = self.services.get(id) else {
             return;

@@ -56,7 +56,8 @@ impl Services {
         views
     }
 
-    /// The volumes without a stored definition.
+    /// Lists the strays for users: volumes that exist on an agent, but have no stored definition.
+    /// Abandoned ones, which were requested but never appeared, are left out.
     #[must_use]
     pub fn strays(&self) -> Vec<StrayView> {
         let mut views = Vec::new();
@@ -85,10 +86,8 @@ impl Services {
         for service in self.services.values() {
             warnings.extend(service.data_wait(&self.shared));
         }
-        let waiting: BTreeSet<PathId> = warnings
-            .iter()
-            .map(|definition| definition.app.clone())
-            .collect();
+        let waiting: BTreeSet<PathId> =
+            warnings.iter().map(|warning| warning.app.clone()).collect();
         let duplicates = self.shared.hosts.duplicates().map(|(key, _)| key);
         let others = self.data.strays.keys().chain(duplicates);
         let mut apps: BTreeSet<PathId> = others.filter_map(|key| PathId::of_volume(key)).collect();
