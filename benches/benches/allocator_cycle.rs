@@ -295,8 +295,8 @@ fn ordered(bench: &mut Bench<'_>, agents: usize, frameworks: usize, gpus: u32) {
     }
 }
 
-/// As many classes of typical tasks as the allocator allows. `more` changes their counts, so that 0
-/// and 1 give two different mixes.
+/// Returns the maximum number of task classes that the allocator accepts. `more` is added to each
+/// class's task count, so that 0 and 1 give two different task mixes.
 fn classes(more: i64) -> Vec<Class> {
     let class = |at: i64| Class {
         cpu_milli: 500 * (at + 1),

@@ -33,7 +33,8 @@ const fn measured(
     }
 }
 
-/// All agents are offered in each cycle. Before it, all offers were returned without a filter.
+/// The times of cycles in which all agents are offered. Before each cycle, all offers were returned
+/// without a filter.
 pub const MESOS_OFFERED: &[MesosCycle] = &[
     measured(1_000, 1, 21.0, None),
     measured(1_000, 50, 20.0, Some(18.0)),

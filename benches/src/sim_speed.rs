@@ -16,6 +16,7 @@ workload:
 liveness: { after: 40s, within: 30s }
 ";
 
-/// Public simulators of tokio programs, in messages or events per second on this kind of machine:
-/// madsim 0.2.34 with 1 to 500 pairs, turmoil 0.7.2 with 10 pairs.
+/// The speed of two open-source simulators of tokio programs, in messages or events per second,
+/// measured on the same kind of machine as Tepui: madsim 0.2.34 with 1 to 500 pairs, turmoil 0.7.2
+/// with 10 pairs.
 pub const PEERS: &[(&str, f64)] = &[("madsim 0.2.34", 1.0e6), ("turmoil 0.7.2, 10 pairs", 270e3)];

@@ -33,11 +33,12 @@ pub struct Detector {
     /// The configured addresses, followed by those that a leader named.
     masters: Vec<String>,
     configured: usize,
-    /// All masters, as a leader last named them.
+    /// The list of all masters that a leader sent most recently.
     named: Arc<[MasterInfo]>,
     next: usize,
-    /// The next master to ask who leads. If questions advanced `next`, the attempts to register
-    /// could skip the same masters in every round.
+    /// The index of the next master to ask who the leader is. It is separate from `next`, because
+    /// if these queries advanced `next`, the attempts to register could skip the same masters in
+    /// every round.
     next_asked: usize,
     hint: Option<String>,
     failures: u32,
@@ -85,8 +86,9 @@ impl Detector {
         cycle(&self.masters, &mut self.next)
     }
 
-    /// A leader has named all masters. They are tried in addition to the configured ones, so that a
-    /// node finds the leader even if its own list is incomplete or outdated.
+    /// Records the list of all masters that a leader has sent. These masters are tried in addition
+    /// to the configured ones, so that a node finds the leader even if its own list is incomplete
+    /// or outdated.
     pub fn learn(&mut self, masters: &Arc<[MasterInfo]>) {
         if self.named == *masters {
             return;
@@ -230,7 +232,7 @@ mod tests {
             address: String::from(address),
         });
         detector.learn(&Arc::from(named));
-        // Master 2 was contacted at another address than the one that the leader names.
+        // The node reached master 2 at a different address from the one in the leader's list.
         let mut others: Vec<_> = (0..8)
             .filter_map(|_| detector.other("b:1", Some(MasterId(2))))
             .collect();

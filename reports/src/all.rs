@@ -1,5 +1,5 @@
-//! Generates all published reports, one at a time. A report that is current for the checkout's
-//! code is skipped, so the same command resumes after an interruption.
+//! Generates all published reports, one at a time. A report that is up to date with the checkout's
+//! code is skipped, so running the command again resumes after an interruption.
 
 use crate::commands::containers::cost::BASELINE_VARIABLE;
 use crate::commands::frameworks::SPARK_HOME;
@@ -21,22 +21,23 @@ pub struct Selection {
     /// Only these reports, in this order [default: all, the short and most quoted ones first].
     #[arg(value_parser = PossibleValuesParser::new(REPORTS.map(|report| report.name)))]
     reports: Vec<String>,
-    /// Also regenerate reports that are current.
+    /// Also regenerate reports that are up to date.
     #[arg(long)]
     again: bool,
-    /// Only show which reports are current, what they need and about how long they take.
+    /// Only list the reports: whether each is up to date, what it requires, and roughly how long it
+    /// takes.
     #[arg(long)]
     list: bool,
-    /// Flags for the report, if only one is named.
+    /// Flags to pass to the report. Requires that exactly one report is named.
     #[arg(last = true)]
     flags: Vec<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Requirement {
-    /// The report measures `tepui`, so this program need not be optimised.
+    /// The report measures a separate `tepui` binary, so this program can be an unoptimised build.
     Binary,
-    /// The report runs the measured code in this program.
+    /// The measured code runs inside this program, so this program must be an optimised build.
     Optimised,
     Root,
     /// The report compares `tepui` with another binary.
@@ -89,7 +90,8 @@ const REPORTS: [Entry; 23] = [
     entry(MUTANTS, 120, &[]),
 ];
 
-/// This report resumes on its own, bug by bug, and keeps the earlier results of other bugs.
+/// The name of the mutation testing report. It is never skipped as a whole: it skips individual
+/// bugs that it has already found, and keeps their earlier results.
 const MUTANTS: &str = "mutants";
 
 impl Entry {
@@ -143,9 +145,11 @@ impl Entry {
 
     fn make(&self, selection: &Selection, setup: &Setup) -> Result<(), Error> {
         let out = &setup.flags.out;
-        // The checkout may have been edited since the first report, or during this one.
+        // Check again before each report, because the checkout may have been edited since the
+        // command started.
         refuse_uncommitted(out)?;
-        // Some reports write partial results. Those must not replace a report, or count as current.
+        // Generate into a draft directory. Some reports write partial results, which must not
+        // replace the published report or count as up to date.
         let draft = target_directory().join("reports").join(self.name);
         if draft.exists() {
             at(draft.display(), fs::remove_dir_all(&draft))?;
@@ -166,7 +170,7 @@ impl Entry {
         at(out.display(), fs::create_dir_all(out))?;
         let mut files =
             at(draft.display(), fs::read_dir(&draft))?.collect::<Result<Vec<_>, _>>()?;
-        // The Markdown file marks the report as current, so it is copied last.
+        // The Markdown file marks the report as up to date, so it is copied last.
         files.sort_by_key(|file| file.path().extension().is_some_and(|ending| ending == "md"));
         for file in files {
             at(
@@ -231,7 +235,8 @@ pub fn run(selection: &Selection, setup: &Setup) -> Result<(), Error> {
     Err(Error(format!("not made: {}", failed.join(", "))))
 }
 
-/// A published figure must come from code that a reader can check out.
+/// Fails if the checkout has uncommitted changes, because a published figure must come from code
+/// that a reader can check out.
 fn refuse_uncommitted(out: &Path) -> Result<(), Error> {
     let Some(changes) = uncommitted() else {
         return Err(Error(String::from(

@@ -34,12 +34,12 @@ enum Command {
     Clusters,
     /// Measures the time to start containers, what they cost, and how well they are isolated.
     Containers(containers::Options),
-    /// The task of `containers` that answers requests.
+    /// Runs as the task that answers requests in the `containers` report.
     #[command(hide = true)]
     Answer { port: u16 },
     /// Kills the leader of a real cluster, and compares the time to recover with that of Mesos.
     Failover(failover::Options),
-    /// Measures what Tepui adds to the start of Spark, and how soon Spark finds a new leader.
+    /// Measures how much Tepui adds to Spark's startup time, and how soon Spark finds a new leader.
     Frameworks(frameworks::Options),
     /// Runs thousands of containers, and kills their processes at random.
     Kills(kills::Options),
@@ -79,7 +79,8 @@ enum Command {
 
 fn main() -> ExitCode {
     let Arguments { flags, command } = Arguments::parse();
-    // This runs as a task, which must start at once and has no checkout.
+    // `answer` runs as a task, so skip the setup: the task must start immediately, and has no
+    // checkout.
     if let Command::Answer { port } = command {
         return finish(containers::answer(port).map(|()| ExitCode::SUCCESS));
     }

@@ -34,7 +34,8 @@ impl Report {
         }
     }
 
-    /// States the build profile, if the measured code is neither `tepui` nor this program.
+    /// Sets the build profile that the report states. Call this if the measured code is in neither
+    /// `tepui` nor this program.
     pub fn profile(&mut self, profile: &'static str) {
         self.profile = Some(profile);
     }
@@ -139,7 +140,7 @@ impl Report {
     }
 }
 
-/// The commit that a report in Markdown states.
+/// Extracts the commit from the Markdown text of a report.
 pub(crate) fn commit_of(markdown: &str) -> Option<&str> {
     let row = markdown
         .lines()

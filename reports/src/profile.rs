@@ -6,9 +6,9 @@ use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
 use tepui_render::Table;
 
-/// The parts of a program: a string to search for in a stack, and the name of the part. A sample
-/// counts for the first entry that any function of its stack contains. So a part must come before
-/// the parts that call it.
+/// The parts of a program, each as a substring of function names and a display name. A sample is
+/// attributed to the first entry whose substring occurs in any function of its stack. So a part
+/// must be listed before the parts that call it.
 pub type Parts = &'static [(&'static str, &'static str)];
 
 /// The parts of the simulator.
@@ -47,8 +47,8 @@ pub struct Profile {
 }
 
 impl Profile {
-    /// Adds a profile to a report. If it is missing, adds what profiling needs. `sampled`
-    /// describes the run.
+    /// Adds a profile to a report. If `profile` is `None`, adds a note about the requirements of
+    /// profiling instead. `sampled` describes the run.
     pub fn show(profile: Option<Profile>, sampled: &str, report: &mut Report) {
         let Some(profile) = profile else {
             report.text(

@@ -37,7 +37,7 @@ pub struct SetupFlags {
 pub struct Setup {
     /// The flags of the command.
     pub flags: SetupFlags,
-    /// The checkout's commit, with a `+` if it has uncommitted changes.
+    /// The checkout's commit, followed by `+` if there are uncommitted changes.
     pub commit: String,
     busy_before: f64,
     /// The binary to measure, resolved on first use.
@@ -45,7 +45,7 @@ pub struct Setup {
 }
 
 impl Setup {
-    /// Observes the checkout and the host. This takes half a second.
+    /// Reads the checkout's commit, and measures the host's load. This takes half a second.
     #[must_use]
     pub fn new(flags: SetupFlags) -> Setup {
         Setup {
@@ -80,7 +80,7 @@ impl Setup {
         self.measure_with(&[], arguments)
     }
 
-    /// As [`Setup::measure`], with variables that the measured processes inherit.
+    /// Like [`Setup::measure`], but sets environment variables that the measured processes inherit.
     pub(crate) fn measure_with<T: DeserializeOwned>(
         &self,
         variables: &[(&str, &str)],
@@ -97,7 +97,8 @@ impl Setup {
         at(place, serde_json::from_slice(&output.stdout))
     }
 
-    /// The build profile of the measured code: of the binary if one was run, else of this program.
+    /// The build profile of the measured code: the profile of the `tepui` binary if that was run,
+    /// otherwise the profile of this program.
     pub(crate) fn profile(&self) -> String {
         let Some(binary) = self.tepui.get() else {
             let own = if cfg!(debug_assertions) {
@@ -149,12 +150,12 @@ pub(crate) fn git(arguments: &[&str]) -> Option<String> {
     output_of(Command::new("git").args(arguments))
 }
 
-/// The files with uncommitted changes, one a line. `None` outside a checkout.
+/// The files with uncommitted changes, one per line. `None` outside a checkout.
 pub(crate) fn uncommitted() -> Option<String> {
     git(&["status", "--porcelain", "--", ".", NOT_PUBLISHED])
 }
 
-/// The checkout's commit, with a `+` if it has uncommitted changes.
+/// The checkout's commit, followed by `+` if there are uncommitted changes.
 pub(crate) fn commit() -> String {
     match git(&["rev-parse", "--short=12", "HEAD"]) {
         None => "unknown".to_owned(),
@@ -163,9 +164,9 @@ pub(crate) fn commit() -> String {
     }
 }
 
-/// Whether a result of this commit describes the code of the checkout: only reports and guides have
-/// changed since. A commit that ends in `+` is not a valid revision, so such a result is never
-/// current.
+/// Whether a result that was measured at `commit` is up to date, which means that only reports and
+/// guides have changed since. A commit that ends in `+` had uncommitted changes and is not a valid
+/// revision, so its results are never up to date.
 pub(crate) fn is_current(commit: &str) -> bool {
     git(&[
         "diff",
@@ -199,8 +200,8 @@ pub(crate) fn host() -> String {
     )
 }
 
-/// How many cores are busy while this thread sleeps. The load average would still contain the
-/// previous report.
+/// Measures how many cores are busy while this thread sleeps. The load average is not used, because
+/// it would still include the load of the previous report.
 fn busy_cores() -> f64 {
     let ticks = || busy_ticks(&fs::read_to_string("/proc/stat").unwrap_or_default());
     let before = ticks();
@@ -208,9 +209,9 @@ fn busy_cores() -> f64 {
     ticks().saturating_sub(before) as f64 / 100.0 / LOAD_WINDOW.as_secs_f64()
 }
 
-/// The time of all cores in `/proc/stat`, without `idle` and `iowait`.
+/// The sum of the CPU times of all cores in `/proc/stat`, excluding `idle` and `iowait`.
 fn busy_ticks(stat: &str) -> u64 {
-    // The time of guests, after the eighth column, is contained in `user` already.
+    // Skip the guest times after the eighth column, because `user` already includes them.
     let columns = stat.split_whitespace().skip(1).take(8).enumerate();
     let busy = columns.filter(|(column, _)| !matches!(column, 3 | 4));
     busy.filter_map(|(_, ticks)| ticks.parse::<u64>().ok())

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use tempfile::TempDir;
 
-/// Draws the stored results of a benchmark, so it measures nothing.
+/// Arguments for a report that only plots stored benchmark results, and measures nothing.
 const ALLOCATION: &[&str] = &["all", "allocation", "--", "--no-measure"];
 
 struct Checkout(TempDir);
@@ -46,7 +46,8 @@ impl Checkout {
     /// Whether the program succeeded, and all of its output.
     fn output(&self, program: &str, arguments: &[&str]) -> (bool, String) {
         let mut command = Command::new(program);
-        // Neither the user's configuration of git nor an outer cargo may have an effect.
+        // Isolate the command from the user's git configuration, and from the cargo that runs this
+        // test.
         command
             .env_clear()
             .envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
@@ -121,7 +122,8 @@ fn uncommitted_changes_are_not_published() {
     checkout.write("code.rs", "second");
     checkout.expect(ALLOCATION, false, "code.rs");
     assert_eq!(checkout.report("allocation"), "");
-    // Elsewhere they may be measured, but the result never counts as current.
+    // With another output directory, uncommitted changes are allowed. The report never counts as up
+    // to date then, so it is generated both times.
     let elsewhere = [&["--out", "target/other"], ALLOCATION].concat();
     checkout.expect(&elsewhere, true, "made in");
     checkout.expect(&elsewhere, true, "made in");

@@ -17,8 +17,8 @@ use tepui_core::words::counted;
 /// Runs a scenario once for each of these seeds, on all cores.
 ///
 /// # Panics
-/// When the scenario is invalid or a seed fails. The message has each cause, and the command that
-/// shows the timeline of its smallest seed.
+/// When the scenario is invalid or a seed fails. The message lists each cause of failure, with the
+/// command that shows the timeline of the smallest seed that failed for that cause.
 pub fn check(scenario: impl AsRef<Path>, schedulers: &Schedulers, seeds: RangeInclusive<u64>) {
     let plan = Plan::load_with(scenario.as_ref(), schedulers).unwrap_or_else(|bad| panic!("{bad}"));
     let failed = failures(&plan, seeds);

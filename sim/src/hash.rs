@@ -1,9 +1,10 @@
-//! The trace hash: a number that is computed from everything that all nodes did, in order. Two runs
-//! with the same seed must have the same number.
+//! The trace hash: a hash of everything that all nodes did, in order. Two runs with the same seed
+//! must have the same hash.
 //!
 //! [`TraceHash`] visits a value through serde and adds each primitive to the hash. So every field
-//! of every effect counts, and no bytes are written. At the end of a run, the next random numbers
-//! are added as well (FoundationDB's "unseed"), to find runs that drew a different number of them.
+//! of every effect is included, without serialising anything to bytes. At the end of a run, the
+//! next random numbers are added as well (FoundationDB's "unseed"), to detect runs that consumed a
+//! different amount of randomness.
 
 pub(crate) mod walk;
 

@@ -11,17 +11,17 @@ use tepui_core::ids::{ContainerId, FrameworkId, TaskId};
 /// What runs on an agent's host besides the agent.
 #[derive(Debug, Default)]
 pub struct Host {
-    /// How often the host has rebooted.
+    /// How many times the host has rebooted.
     pub boot: u32,
-    /// Containers that run.
+    /// The running containers.
     pub containers: BTreeMap<ContainerId, NodeIndex>,
-    /// Containers that are about to run.
+    /// The containers that are being started.
     pub starting: BTreeSet<ContainerId>,
     /// The last process id that was assigned. After a reboot, ids are assigned from the beginning
     /// again (MESOS-9501).
     pub last_pid: u32,
-    /// Containers that died in the last reboot. A check by process id reports them as alive,
-    /// because other processes have these ids now.
+    /// Containers that died in the last reboot. A liveness check by process id wrongly reports them
+    /// as alive, because their pids now belong to other processes.
     pub ghosts: Vec<ContainerId>,
     /// Whether the host's disk is a copy of another host's.
     pub is_clone: bool,
@@ -90,8 +90,8 @@ pub struct ExecutorSim {
     pub node: CommandExecutor,
     /// The agent on whose host the executor runs.
     pub agent: NodeIndex,
-    /// The processes of the executor's running tasks, sorted by task. Most executors have one, for
-    /// which a map would need ten times the memory.
+    /// The processes of the executor's running tasks, sorted by task id. Most executors have a
+    /// single process, for which a map would need ten times as much memory as a `Vec`.
     pub processes: Vec<(TaskId, TaskProcess)>,
     /// The last assigned [`TaskProcess::serial`].
     pub serial: u64,
@@ -123,7 +123,7 @@ impl ExecutorSim {
     }
 }
 
-/// The label by which a scenario makes a task ignore SIGTERM.
+/// The task label with which a scenario makes a task ignore SIGTERM.
 pub const STUBBORN_LABEL: &str = "sim.ignores-sigterm";
 
 /// The script that simulates a task's command. A command that is missing or not supported runs

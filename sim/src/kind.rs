@@ -11,7 +11,7 @@ use serde::Serialize;
 #[must_use]
 pub fn names<T: Serialize + ?Sized>(message: &T) -> Vec<String> {
     let mut namer = Namer::default();
-    // The namer stops early when the name is complete.
+    // Ignore the error: it only means that the visitor stopped early because the name is complete.
     let _ = walk(message, &mut namer);
     namer.names
 }
@@ -51,7 +51,8 @@ impl Visitor for Namer {
             text.push(c.to_ascii_lowercase());
         }
         self.names.push(text);
-        // Named fields are the message's content.
+        // Stop at a variant with named fields, because these fields are the message's content and
+        // not part of its name.
         match self.names.len() < DEPTH_MAX && !has_named_fields {
             true => Ok(()),
             false => Err(Stop),

@@ -28,8 +28,8 @@ pub enum SimNode {
     Framework(Box<dyn Framework>),
     /// An instance of a replicated scheduler.
     Instance(Box<dyn Instance>),
-    /// A scheduler that runs as a real process: the inputs that its [`Pacer`](crate::run::Pacer)
-    /// has not taken yet.
+    /// A scheduler that runs as a real process. Holds the inputs that its
+    /// [`Pacer`](crate::run::Pacer) has not forwarded to it yet.
     Outside(Vec<Delivery>),
 }
 
@@ -48,7 +48,7 @@ impl SimNode {
         }
     }
 
-    /// Which of the core's own invariants do not hold.
+    /// The violations of the invariants that the core defines for this state machine.
     #[must_use]
     pub fn check(&self) -> Vec<Violation> {
         match self {
@@ -91,6 +91,6 @@ pub enum Spec {
     Instance(Box<InstanceSpec>),
     /// A scheduler that runs as a real process.
     Outside,
-    /// An executor: never started a second time.
+    /// An executor. It needs no configuration here, because it is never restarted.
     Executor,
 }

@@ -46,8 +46,8 @@ pub struct Node {
     /// Whether the node's host has power. Without power, connections time out. With power, the
     /// connections of a dead process are reset.
     pub host_up: bool,
-    /// How often the process has started. Events that were planned for an earlier process are
-    /// dropped.
+    /// How many times the process has started. Events that were scheduled for an earlier start of
+    /// the process are dropped.
     pub run: u32,
     /// The state machine of the process; `None` while the process is dead.
     pub machine: Option<SimNode>,
@@ -61,8 +61,7 @@ pub struct Node {
     pub disk: Disk,
     /// The containers on an agent's host.
     pub host: Host,
-    /// The time of the next tick. Ticks in the queue with another time are out of date, and are
-    /// ignored.
+    /// The time of the next tick. Queued ticks with any other time are stale, and are ignored.
     pub tick_at: SimTime,
     /// Inputs that arrived while the process was stopped.
     pub backlog: VecDeque<Delivery>,
@@ -75,8 +74,8 @@ pub struct Node {
     pub written_off: bool,
     /// The error that made the process halt, if any.
     pub halted: Option<String>,
-    /// Whether the process exited normally, or is a spare master that was not added yet. It is not
-    /// started while this is set.
+    /// Whether the process has exited normally, or is a spare master that has not been added yet.
+    /// The node is not started while this is set.
     pub left: bool,
 }
 

@@ -1,10 +1,10 @@
-//! The event queue. Events are ordered by time, then by the order in which they were planned.
+//! The event queue. Events are ordered by time, then by insertion order.
 //!
-//! It is a radix heap, which is fast because time never goes back. Each event is in the bucket of
-//! the highest bit in which its time differs from that of the latest event taken out. When the
-//! current bucket is empty, the events of the next one are spread over the buckets before it. So
-//! every event moves a few times through contiguous memory, and events of the same time stay in
-//! their order.
+//! It is a radix heap, which is fast because time never goes backwards. An event's bucket is given
+//! by the highest bit in which its time differs from the time of the last popped event. When the
+//! current bucket is empty, the events of the next nonempty bucket are redistributed over the lower
+//! buckets. So every event moves a few times through contiguous memory, and events with the same
+//! time keep their order.
 
 use crate::observe::Tracer;
 use crate::time::SimTime;
@@ -19,7 +19,7 @@ const KEPT_MAX: usize = 1 << 14;
 /// The event queue of one run.
 #[derive(Debug)]
 pub struct Queue<E> {
-    /// The time of the event that was taken out last.
+    /// The time of the last popped event.
     last: SimTime,
     /// The events that happen at the time `last`.
     due: VecDeque<E>,
@@ -55,8 +55,7 @@ impl<E> Default for Queue<E> {
 }
 
 impl<E> Queue<E> {
-    /// Adds an event that happens at `at`. This must not be before the event that was taken out
-    /// last.
+    /// Adds an event that happens at `at`, which must not be earlier than the last popped event.
     #[inline]
     pub fn push(&mut self, at: SimTime, event: E) {
         assert!(at >= self.last, "time never goes back");
@@ -86,7 +85,7 @@ impl<E> Queue<E> {
         self.occupied |= 1 << bit;
     }
 
-    /// Takes out the next event, unless it happens after `until`.
+    /// Pops the next event, unless it happens after `until`.
     #[inline]
     pub fn pop_until(&mut self, until: SimTime) -> Option<(SimTime, E)> {
         if self.next_at()? > until {
@@ -100,8 +99,8 @@ impl<E> Queue<E> {
         self.due.pop_front().map(|event| (self.last, event))
     }
 
-    /// Advances to the time of the next event, and spreads the events of its bucket over the
-    /// buckets before.
+    /// Advances to the time of the next event, and redistributes the events of its bucket over the
+    /// lower buckets.
     fn spread(&mut self) {
         let next = self.occupied.trailing_zeros() as usize;
         self.occupied &= !(1 << next);
@@ -111,8 +110,8 @@ impl<E> Queue<E> {
         for (at, event) in events.drain(..) {
             self.sort_in(at, event);
         }
-        // Reuse the empty bucket's memory for later events, unless it is large. A burst passes
-        // through many buckets, and they must not all keep that much memory.
+        // Reuse the emptied bucket's memory for later events, unless it is large. A burst of events
+        // passes through many buckets, and each of them would otherwise keep a large allocation.
         if events.capacity() <= KEPT_MAX {
             self.buckets[next].events = events;
         }

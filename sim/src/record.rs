@@ -19,7 +19,7 @@ pub enum Entry {
         stream: String,
         /// The time on the node's own clocks.
         now: Now,
-        /// What the node was built from.
+        /// The configuration and the recovered state from which the node was built.
         start: Box<Start>,
     },
     /// A node handles an input.
@@ -40,7 +40,7 @@ pub enum Entry {
     },
 }
 
-/// What a node was built from.
+/// The configuration and the recovered state from which a node was built.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[expect(clippy::large_enum_variant, reason = "the enum is always boxed")]
 pub enum Start {
@@ -72,12 +72,12 @@ pub enum Start {
     /// A framework's scheduler. Its configuration is in the node's
     /// [`FrameworkSpec`](crate::machine::FrameworkSpec).
     Framework {
-        /// The state that the master recovered from its disk.
+        /// The writes that the scheduler recovered from its disk.
         writes: Vec<scheduler::Write>,
     },
 }
 
-/// Records what nodes do, once it is enabled.
+/// Records the inputs and effects of nodes. It does nothing until it is enabled.
 #[derive(Debug, Default)]
 pub struct Recorder {
     entries: Option<Vec<Entry>>,

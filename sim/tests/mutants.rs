@@ -9,14 +9,14 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// The lines that must be in the file so that this part of a patch applies.
+/// One hunk of a patch, as the lines that must be in the file for the hunk to apply.
 #[derive(Debug, Default)]
 struct Hunk {
     before: Vec<String>,
     changes: bool,
 }
 
-/// The parts of a patch, by the file that they change.
+/// The hunks of a patch, by the file that they change.
 fn hunks(patch: &str) -> BTreeMap<String, Vec<Hunk>> {
     let mut files: BTreeMap<String, Vec<Hunk>> = BTreeMap::new();
     let mut file = None;

@@ -22,10 +22,10 @@ pub struct Agents<'a> {
     pub export: &'a Export,
     /// All agents, ordered by id.
     pub all: Vec<Host<'a>>,
-    /// The indices of the agents that send offers, those with the most free CPUs first.
+    /// The indices of the agents that send offers, sorted by free CPUs in descending order.
     pub by_free_cpus: Vec<usize>,
-    /// How many agents are not marked unreachable. The next field counts the unresponsive ones
-    /// among them.
+    /// How many agents are not marked unreachable. `unresponsive` counts how many of these agents
+    /// do not respond.
     pub admitted: usize,
     pub unresponsive: usize,
     pub usage: Usage,
@@ -39,9 +39,10 @@ pub struct Agents<'a> {
     known_volumes: BTreeSet<Arc<str>>,
     /// The remaining computation budget. See [`STEPS_DEFAULT`].
     pub steps: Cell<u64>,
-    /// The generator from which ports are chosen.
+    /// The random number generator that chooses ports.
     pub rng: Rng,
-    /// The agent and the resources of each instance of an app, with those of its executor.
+    /// For each instance of an app: the index of its agent, and the resources that the instance and
+    /// its executor use.
     used: BTreeMap<FrameworkId, BTreeMap<TaskId, (usize, Resources)>>,
 }
 
@@ -49,7 +50,7 @@ pub struct Agents<'a> {
 pub struct Host<'a> {
     pub id: &'a AgentId,
     pub exported: &'a tepui_export::Agent,
-    /// The agent as constraints see it.
+    /// The agent, in the form that placement constraints are evaluated against.
     pub agent: Arc<tepui_workload::Agent>,
     pub total: Resources,
     pub free: Resources,
@@ -138,7 +139,8 @@ impl<'a> Agents<'a> {
         }
     }
 
-    /// Records the volumes that a scheduler has a record of. Call this before [`Self::sort`].
+    /// Adds the volumes that this scheduler already tracks to `known_volumes`, including strays and
+    /// volumes that await deletion. Call this before [`Self::sort`].
     pub fn add_known_volumes(&mut self, services: &Services) {
         let known = &mut self.known_volumes;
         known.extend(services.volumes().into_iter().map(|one| one.key));
@@ -272,7 +274,7 @@ pub fn is_exclusive(item: &Resource) -> bool {
 
 pub fn add(sum: &mut Resources, more: &Resources) {
     for item in more.iter().filter(|item| is_exclusive(item)) {
-        // This fails only if a damaged export uses a port or a disk twice.
+        // Ignore the error: it occurs only if a damaged export uses a port or a disk twice.
         let _ = sum.include(item);
     }
 }
@@ -280,7 +282,8 @@ pub fn add(sum: &mut Resources, more: &Resources) {
 pub fn subtract(free: &mut Resources, used: &Resources) {
     for item in used.unallocated().iter().filter(|item| is_exclusive(item)) {
         if free.exclude(item).is_err() {
-            // The agent has less than its tasks use, so nothing of this kind is left.
+            // The agent's tasks use more of this kind of resource than the agent has, so none of it
+            // is free.
             *free = free.filter(|other| other.kind != item.kind);
         }
     }

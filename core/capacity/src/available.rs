@@ -21,9 +21,9 @@ use tepui_core::time::Now;
 use tepui_services::placement::Reservation;
 use tepui_workload::{Agent, Demand, Fit, GROUP_BY_TIMEOUT, Needs, Placement, Pool, Waiting};
 
-/// The computation steps that one offer costs.
+/// How many steps of the computation budget it costs to build one offer.
 const OFFER_STEPS: u64 = 50;
-/// How many agents an explanation examines.
+/// The maximum number of agents that are examined to explain why a task does not fit.
 const EXPLAINED_MAX: usize = 100;
 
 /// How the offers reach a scheduler.
@@ -46,7 +46,8 @@ pub struct Available<'a> {
     changed: BTreeMap<usize, Resources>,
     closed: BTreeSet<usize>,
     usage: Usage,
-    /// The minimum sizes of an offer. An offer must contain at least one of them.
+    /// The minimum sizes of an offer. An offer is sent only if it reaches at least one of these
+    /// sizes.
     least: Vec<Quantities>,
 }
 
@@ -122,7 +123,8 @@ impl<'a> Available<'a> {
         }
     }
 
-    /// What the master would offer to the work's framework and role.
+    /// Returns the offer that the master would send for `agent` to the framework and role of
+    /// `work`.
     pub fn offer(
         &self,
         agent: usize,
@@ -145,7 +147,8 @@ impl<'a> Available<'a> {
         is_enough.then(|| host.offer(&work.framework_id, &work.role, &resources))
     }
 
-    /// A quick check that avoids building most offers in a full cluster.
+    /// Quickly checks whether `agent` might satisfy `needs`. In a full cluster, this avoids
+    /// building most offers.
     pub fn may_suit(&self, agent: usize, work: &Work, needs: &Needs) -> bool {
         self.agents.spend(1);
         let free = self.free(agent);
@@ -154,7 +157,8 @@ impl<'a> Available<'a> {
             && work.census.borrow().admits(&self.agents.all[agent].agent)
     }
 
-    /// The agents that may have the CPUs of `needs`, in the order of their offers.
+    /// Returns the agents that may have enough free CPUs for `needs`, in the order in which their
+    /// offers arrive.
     pub fn candidates(
         &self,
         needs: &Needs,
@@ -184,7 +188,8 @@ impl<'a> Available<'a> {
         }
     }
 
-    /// Places up to `count` new tasks, and adds them to the census. Returns their agents.
+    /// Places up to `count` new tasks, and adds them to the census (the task counts that
+    /// constraints use). Returns the agent of each placed task.
     pub fn place(&mut self, work: &Work, count: usize, arrival: Arrival) -> Vec<Arc<Agent>> {
         let mut placed = Vec::new();
         let mut allowance = self.allowance(&work.role);
@@ -215,8 +220,9 @@ impl<'a> Available<'a> {
         allowance: &mut Option<Quantities>,
     ) -> Vec<Arc<Agent>> {
         let mut placed = Vec::new();
-        // Each offer is within the allowance, but their sum need not be. Then the rest is offered
-        // again, so every round places at least one task.
+        // Each offer fits into the quota allowance, but several offers together may exceed it. In
+        // that case, stop at the first placement that exceeds the allowance and build the offers
+        // again. Every round therefore places at least one task.
         let mut is_cut = true;
         while is_cut && !self.agents.is_spent() {
             is_cut = false;
@@ -319,7 +325,7 @@ impl<'a> Available<'a> {
         placement.inspect(|one| self.take(one)).is_some()
     }
 
-    /// A pool with the offer of a reservation's agent.
+    /// Returns a pool that contains the offer of the agent that holds `reservation`.
     fn pool_with(&self, work: &Work, reservation: &Reservation) -> Option<(usize, Pool)> {
         let agent = self.agents.index(&reservation.agent.id)?;
         let offer = self.offer(agent, work, self.allowance(&work.role).as_ref())?;
@@ -332,7 +338,7 @@ impl<'a> Available<'a> {
             .is_some_and(|index| self.is_open(index))
     }
 
-    /// Explains why one more task does not fit, in the scheduler's words.
+    /// Explains why one more task does not fit, using the scheduler's own message.
     pub fn explain(&self, work: &Work) -> String {
         let allowance = self.allowance(&work.role);
         let open = self.agents.by_free_cpus.iter().take(EXPLAINED_MAX);
@@ -357,7 +363,8 @@ impl<'a> Available<'a> {
         }
         if self.usage.holds_back(allowance.as_ref(), &work.amounts()) {
             let role = &work.role;
-            // The scheduler's reason would only say that the offers are too small.
+            // Name the quota as the cause. The scheduler's own message would only say that the
+            // offers are too small.
             why = format!(
                 "The quota of role {role}, or the guarantees of other roles, leave too little: see \
                  `tepui quota`."

@@ -57,7 +57,8 @@ impl Planned<'_> {
             .before
             .as_ref()
             .is_some_and(|before| before.app.same_tasks(&definition.app));
-        // Scaling does not approve a held version. A restart does, unless it starts paused.
+        // A held version is one whose rolling update waits for a user's approval. Scaling the app
+        // does not approve it. A restart does, unless the restart begins paused.
         let is_restart = matches!(self.change, Change::Restart(_));
         let stays_held = keeps_version && (is_paused || !is_restart);
         if self.approval == Approval::Pending
@@ -81,8 +82,9 @@ impl Planned<'_> {
 impl<'a> Capacity<'a> {
     /// Predicts whether there is capacity for all steps of a change's deployment.
     ///
-    /// An export contains no commands, so a complete definition counts as a new version unless it
-    /// was passed through [`Capacity::keep_programs`].
+    /// An export contains placeholders instead of commands, so a definition with its real command
+    /// differs from the exported one and counts as a new version. To avoid that, pass the change
+    /// through [`Capacity::keep_programs`] first.
     ///
     /// # Errors
     /// If the scheduler is unknown, or would reject the change.
@@ -107,8 +109,10 @@ impl<'a> Capacity<'a> {
         if prediction.verdict == Verdict::Fits
             && let Some(first) = refills.first()
         {
-            // The instances that start before the approval must be replaced after it. They are
-            // counted as if they never stopped, so a shortfall here is possible but not certain.
+            // Instances of the previous version that start before the approval must be replaced
+            // after it. This check counts them as if they never stopped, which overestimates the
+            // demand. So if they do not fit, the verdict is "cannot tell" rather than "does not
+            // fit".
             let name = first.work.name.clone();
             let mut both = [refills, subjects].concat();
             both.sort_by_key(|progress| progress.step);
@@ -187,7 +191,8 @@ impl<'a> Capacity<'a> {
                 subjects.extend(self.subjects_of_action(&planned, app, action.kind, step));
             }
         }
-        // Nothing changes for these apps, but they may be waiting for capacity.
+        // Also include the submitted apps that the deployment does not change, because they may
+        // still be waiting for capacity.
         if let Change::Apps { apps, .. } = change {
             for (id, _) in apps {
                 let is_deployed = deployment.apps.iter().any(|app| app.id == *id);
@@ -204,8 +209,9 @@ impl<'a> Capacity<'a> {
         Ok(subjects)
     }
 
-    /// Returns the work of one action. If the scheduler starts missing instances of the app's
-    /// previous version before the canaries, that version comes first.
+    /// Returns the placements that one deployment action requires. If the scheduler starts missing
+    /// instances of the app's previous version before the canaries, the entry for the previous
+    /// version comes first.
     fn subjects_of_action(
         &self,
         planned: &Planned<'_>,
@@ -235,7 +241,8 @@ impl<'a> Capacity<'a> {
         let mut work = self.work(planned, placement);
         match refill {
             None => Vec::from([subject(work, kind, step_of_own(step))]),
-            // Which version gets which volume is not modelled.
+            // The model cannot tell whether the previous or the new version gets each volume, so it
+            // must not report a definite fit.
             Some(previous) if previous.has_volumes() => {
                 work.uncertainty_if_fits = Some(Uncertainty::OpenDeployment(previous.name));
                 Vec::from([subject(work, kind, step_of_own(step))])
@@ -255,8 +262,8 @@ impl<'a> Capacity<'a> {
         Work::of_app(&self.agents, planned.framework, planned.services, placement)
     }
 
-    /// Returns the work of an app's previous version, if that gets more instances before the
-    /// canaries start.
+    /// Returns the placement rules for an app's previous version, if the scheduler starts more
+    /// instances of that version before it starts the canaries.
     fn refill(
         &self,
         planned: &Planned<'_>,
@@ -265,7 +272,8 @@ impl<'a> Capacity<'a> {
     ) -> Option<Work> {
         let capacity = UpgradeLimits::of(&next.definition.app, next.wanted).capacity;
         let wanted = next.wanted.min(capacity.saturating_sub(next.canaries));
-        // Other old instances are the canaries of an abandoned version, and are replaced.
+        // Count only the instances of the previous version as staying. Any other old instance is a
+        // canary of an abandoned version, and will be replaced.
         let mut placement = planned.services.placement_after(previous, None);
         let all = placement.instances.iter();
         let staying = all.filter(|instance| !instance.task.is_outdated).count();
@@ -274,7 +282,8 @@ impl<'a> Capacity<'a> {
         }
         placement.wanted = wanted + (placement.instances.len() - staying);
         let work = self.work(planned, placement);
-        // The canaries do not wait for a version that cannot start.
+        // If the previous version cannot start at all, the canaries do not wait for it, so leave it
+        // out.
         if work.why_blocked.is_none() {
             Some(work)
         } else {
@@ -282,7 +291,9 @@ impl<'a> Capacity<'a> {
         }
     }
 
-    /// Appends the steps of `subjects` to those of the changes from [`Capacity::assume`].
+    /// Returns the apps of all changes passed to [`Capacity::assume`], followed by `subjects`, the
+    /// apps of the new change. The steps of `subjects` are renumbered to come after all earlier
+    /// steps. An app that is in both lists keeps only its new entry.
     fn after_earlier(&self, mut subjects: Vec<Progress>) -> Vec<Progress> {
         let first_step = self.earlier.last().map_or(0, |last| last.step + 1);
         for progress in &mut subjects {
@@ -299,7 +310,8 @@ impl<'a> Capacity<'a> {
     }
 
     fn prediction(&self, subjects: Vec<Progress>) -> Prediction {
-        // An app can occur twice. The map keeps the later entry, which is that of the new version.
+        // An app can occur twice, once for its previous version and once for its new version. The
+        // map keeps the later entry, which is for the new version.
         let goals = subjects
             .iter()
             .map(|progress| (&progress.work.name, progress.work.wanted));
@@ -311,7 +323,8 @@ impl<'a> Capacity<'a> {
             !one.has_kills() && !waiting.any(|other| other.work.is_same_app(&one.work))
         });
         let mut hidden = Resources::EMPTY;
-        // Waiting work does not fit into what is free now, but it competes for what kills release.
+        // Tasks that are already waiting do not fit into the current free capacity, but they
+        // compete for the resources that killed tasks release.
         if subjects.iter().any(Progress::has_kills) {
             hidden = self.waiting.clone();
         }
@@ -376,8 +389,8 @@ impl<'a> Capacity<'a> {
     }
 }
 
-/// Returns the subjects that start instances of a previous version before an approval. They get no
-/// goal, so they only compete for capacity.
+/// Returns the entries of `subjects` that start instances of an app's previous version before the
+/// update is approved. The returned entries have no goal, so they only compete for capacity.
 fn refills(subjects: &[Progress]) -> Vec<Progress> {
     let mut refills = Vec::new();
     for one in subjects {
@@ -414,7 +427,8 @@ fn subject(mut work: Work, action: ActionKind, step: usize) -> Progress {
     let mut progress = Progress::new(&Rc::new(work));
     progress.step = step;
     progress.goal = Some(goal);
-    // A task that only waits to leave its agent does not block a scaling action.
+    // Scaling is complete even if some tasks still wait to be moved off their agents, so such tasks
+    // count towards its goal.
     progress.accepts_old = action == ActionKind::Scale;
     progress
 }

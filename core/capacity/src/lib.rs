@@ -72,10 +72,11 @@ pub struct Capacity<'a> {
     advancing: Vec<Progress>,
     /// The apps that wait for capacity, and take it first when some becomes free.
     stuck: Vec<Progress>,
-    /// The apps of [`Capacity::assume`], in the order of their steps.
+    /// The apps of the changes passed to [`Capacity::assume`], in the order of their deployment
+    /// steps.
     earlier: Vec<Progress>,
-    /// The resources of other waiting work, which is not in `stuck` but also takes capacity once
-    /// some becomes free.
+    /// The resources that other waiting tasks need. These tasks are not in `stuck`, but they also
+    /// take capacity as soon as it becomes free.
     waiting: Resources,
     jobs: OnceCell<Vec<JobAgents<'a>>>,
 }
@@ -127,8 +128,8 @@ impl<'a> Capacity<'a> {
         Ok(capacity)
     }
 
-    /// How many of `missing` instances of an app with volumes lack a large enough reservation, and
-    /// cannot enlarge one now.
+    /// For an app with volumes: how many of its `missing` instances have no reservation that is
+    /// large enough or can be enlarged now.
     fn unreserved(&self, work: &Work, missing: usize) -> usize {
         let mut available = Available::new(&self.agents);
         let idle = work.idle.iter().take(missing);
@@ -143,7 +144,8 @@ impl<'a> Capacity<'a> {
             let mut progress = Progress::new(work);
             progress.stops_at_canaries = work.canaries > 0 && !work.promotes_itself;
             if work.keeps_failing && work.has_volumes() {
-                // The app's tasks never count as instances, but their reservations outlast them.
+                // The app's tasks keep failing, so they never count as instances. Their
+                // reservations remain after each failure, however, and so use capacity.
                 let amounts =
                     proof::times(&work.amounts(), self.unreserved(work, progress.missing()));
                 agents::add(&mut self.waiting, &quota::plain(&amounts));

@@ -8,26 +8,29 @@ use core::cmp::Reverse;
 use tepui_core::resources::Resources;
 use tepui_core::rng::SplitMix64;
 
-/// Up to this many apps, all their orders are tried.
+/// All possible orders are tried if at most this many apps compete.
 const PERMUTED_MAX: usize = 5;
-/// How many random orders are tried if there are more apps.
+/// How many random orders are tried if more than [`PERMUTED_MAX`] apps compete.
 const SAMPLES: u64 = 24;
-/// How many of the orders are also tried with different arrival orders of offers.
+/// How many of the orders of apps are repeated with the offers arriving in different orders.
 const VARIED_MAX: usize = 6;
 /// How many random orders are tried in which offers arrive one at a time.
 const SINGLY: u64 = 8;
-/// Replaces [`SINGLY`] if the choice of an agent can decide whether the quota is enough.
+/// Used instead of [`SINGLY`] if tasks use less quota on some agents than on others, so that the
+/// choice of agent can decide whether the quota is enough.
 const SINGLY_WITH_QUOTA: u64 = 48;
-/// With more agents, sampling orders is not worth its cost, since it cannot prove that apps fit.
+/// Random orders are tried only in clusters of up to this many agents. In larger clusters they are
+/// not worth their cost, since a sample cannot prove that apps fit.
 const SAMPLED_AGENTS_MAX: usize = 200;
 
 /// The apps that need capacity after a change or an outage.
 pub struct Question<'a> {
     pub available: Available<'a>,
     pub subjects: Vec<Progress>,
-    /// Whether the subjects are guaranteed to get their offers in the order of the list.
+    /// Whether the apps in `subjects` are guaranteed to get their offers in the order in which they
+    /// are listed.
     pub is_ordered: bool,
-    /// Other resources that need capacity, in tasks of unknown sizes.
+    /// The total resources of other waiting tasks, whose individual sizes are unknown.
     pub hidden: Resources,
 }
 
@@ -42,7 +45,7 @@ struct Order {
     deploys_others: bool,
 }
 
-/// The state that all orders of a question share.
+/// The state that is shared by all orders that are tried for one [`Question`].
 struct Trial<'q, 'a> {
     question: &'q Question<'a>,
     /// The other apps that need capacity. They have waited longer, so they choose first.
@@ -103,8 +106,8 @@ impl Capacity<'_> {
         others.filter(|other| !is_subject(other)).collect()
     }
 
-    /// Whether the question leaves the role of `waiting` more quota than it had. An outage frees no
-    /// resources, but it does free quota.
+    /// Whether the change or outage in `question` leaves more quota for the role of the app
+    /// `waiting` than before. An outage frees no resources, but it does free quota.
     pub(crate) fn frees_quota(&self, question: &Question<'_>, waiting: &Progress) -> bool {
         let role = &waiting.work.role;
         let Some(before) = self.agents.usage.allowance(&self.agents, role) else {
@@ -303,8 +306,8 @@ impl Trial<'_, '_> {
             .map(|index| self.question.subjects[*index].begin())
             .collect();
         subjects.sort_by_key(|progress| progress.step);
-        // The order of kills depends on the health of tasks, and decides which capacity the other
-        // apps get first. So try both directions.
+        // The real order of kills depends on the health of the tasks, and it decides which capacity
+        // the other apps get first. So try the reverse order of kills too.
         if matches!(order.arrival, Arrival::Singly(seed) if seed % 2 == 1) && !others.is_empty() {
             subjects.iter_mut().for_each(Progress::reverse_kills);
         }
@@ -339,8 +342,8 @@ fn advance(
     let mut has_advanced = true;
     while has_advanced && !available.agents.is_spent() && !own.iter().all(Progress::is_settled) {
         has_advanced = false;
-        // Launch first: a kill takes longer than a launch, so the first launches cannot use what it
-        // frees.
+        // Launch before killing: a kill takes longer than a launch, so the first launches cannot
+        // use the resources that the kills free.
         for progress in others.iter_mut().chain(&mut *own) {
             has_advanced |= progress.launch(available, arrival);
         }

@@ -19,8 +19,8 @@ use tepui_export::{Framework, Gap};
 use tepui_services::Task;
 use tepui_workload::Needs;
 
-/// An instance whose replacement takes longer than this counts as lost. A rehearsal has the same
-/// default.
+/// An instance counts as lost if replacing it takes longer than this. `tepui rehearse` uses the
+/// same default.
 const REPLACED_WITHIN: Duration = Duration::from_secs(15 * 60);
 
 /// How agents go out of use.
@@ -54,14 +54,15 @@ impl Capacity<'_> {
         self.outage_of(agents, outage, Scope::Apps)
     }
 
-    /// Like [`Self::outage`], without the instances that the scheduler never starts elsewhere.
+    /// Like [`Self::outage`], but ignores the instances that the scheduler would never restart on
+    /// another agent.
     #[must_use]
     pub fn outage_of_movable(&self, agents: &[AgentId], outage: Outage) -> Verdict {
         self.outage_of(agents, outage, Scope::MovableApps)
     }
 
-    /// Like [`Self::outage`], but the tasks of other frameworks must fit too. Only their sizes and
-    /// roles are known. Their [name](crate::Name) has an empty id.
+    /// Like [`Self::outage`], but the tasks of other frameworks must fit too. Only the sizes and
+    /// roles of these tasks are known. In the verdict, their [name](crate::Name) has an empty id.
     #[must_use]
     pub fn outage_of_all_tasks(&self, agents: &[AgentId], outage: Outage) -> Verdict {
         self.outage_of(agents, outage, Scope::AllTasks)
@@ -116,7 +117,8 @@ impl Capacity<'_> {
                 }
                 question.subjects.push(progress);
             }
-            // Waiting work does not fit into what is free now, but it can use the freed quota.
+            // Tasks that are already waiting cannot start now, but they can use the quota that the
+            // outage frees.
             let mut subjects = question.subjects.iter();
             if subjects.any(|one| self.frees_quota(&question, one)) {
                 add(&mut question.hidden, &self.waiting);
@@ -134,27 +136,29 @@ impl Capacity<'_> {
         if verdict == Verdict::Fits
             && let Some(work) = self.app_that_loses_a_canary(&by_app)
         {
-            // Only instances were counted. The promotion also needs capacity for that canary.
+            // The verdict so far covers only the app's regular instances. Promoting its rolling
+            // update would also need capacity to replace the lost canary.
             verdict = Verdict::CannotTell(Uncertainty::OpenDeployment(work.name.clone()));
         }
         self.with_stranded(verdict, stranded)
     }
 
-    /// Returns a held app that loses a canary. `lost` maps the index of each app to the indices of
-    /// its lost instances.
+    /// Returns an app that loses a canary while its rolling update waits for approval. `lost` maps
+    /// the index of each app to the indices of its lost instances.
     fn app_that_loses_a_canary(&self, lost: &BTreeMap<usize, Vec<usize>>) -> Option<&Work> {
         lost.iter().find_map(|(app, instances)| {
             let work = &*self.apps[*app];
             let mut tasks = instances.iter().map(|one| &work.instances[*one].task);
-            // A held app is placed in its previous version, so the new one counts as outdated.
+            // While an update waits for approval, new tasks use the app's previous version. So the
+            // canaries, which run the new version, are the instances marked as outdated.
             let is_canary =
                 |task: &Arc<Task>| task.is_outdated && task.definition.app.rollout.canaries > 0;
             (work.is_held && tasks.any(is_canary)).then_some(work)
         })
     }
 
-    /// Returns why the scheduler would not replace an app's lost instances in time, if so. `lost`
-    /// contains the app's instances on the `count` agents of the outage.
+    /// Returns why the scheduler would not replace an app's lost instances in time, or `None` if it
+    /// would. `lost` contains the app's instances on the `count` agents of the outage.
     fn why_not_replaced(
         &self,
         work: &Work,
@@ -220,8 +224,8 @@ impl Capacity<'_> {
         match verdict {
             Verdict::DoesNotFit(more) => stranded.extend(more),
             Verdict::Fits if stranded.is_empty() => {
-                // An export that was generated from a description may lack the apps of these
-                // agents.
+                // An export that was derived from the API responses of a 0.2.0 cluster may not list
+                // the apps on these agents, so it cannot prove a fit.
                 let is_described = self.agents.export.gaps.contains(&Gap::Described);
                 if is_described {
                     return Verdict::CannotTell(Uncertainty::Gap(Gap::Described));

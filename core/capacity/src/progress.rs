@@ -13,8 +13,8 @@ use alloc::vec::Vec;
 use tepui_services::placement::Reservation;
 use tepui_workload::{Agent, Needs};
 
-/// An app with `hostname:UNIQUE` counts as a daemon if it runs on this share of its hosts, and has
-/// at least [`DAEMON_HOSTS_MIN`] hosts.
+/// An app with `hostname:UNIQUE` counts as a daemon if it runs on this percentage of its possible
+/// hosts, and there are at least [`DAEMON_HOSTS_MIN`] such hosts.
 const DAEMON_PERCENT: usize = 90;
 const DAEMON_HOSTS_MIN: usize = 6;
 
@@ -38,15 +38,17 @@ pub struct Progress {
     surplus: Vec<usize>,
     idle: VecDeque<Reservation>,
     additions: Vec<(Reservation, Needs)>,
-    /// The instances that have ended, which the census does not count until [`Self::end`].
+    /// The indices of the instances that were killed or lost. They are left out of the census (the
+    /// task counts for constraints) until [`Self::end`] restores it.
     ended: Vec<usize>,
-    /// The agents of the new instances, which the census counts until [`Self::end`].
+    /// The agents of the newly launched instances. They are included in the census until
+    /// [`Self::end`] restores it.
     launched: Vec<Arc<Agent>>,
 }
 
 impl Progress {
-    /// Starts from the app's current state. The running time does not depend on the instances that
-    /// stay.
+    /// Starts from the app's current state. The cost of this call does not depend on how many
+    /// instances keep running.
     pub fn new(work: &Rc<Work>) -> Progress {
         let kept = work.instances.len() - work.old.len();
         let staying = (0..work.instances.len()).filter(|index| !work.instances[*index].is_old);
@@ -87,7 +89,8 @@ impl Progress {
         let count = self.old.len() + self.surplus.len();
         self.old.retain(|other| *other != index);
         self.surplus.retain(|other| *other != index);
-        // If there is a surplus instance, it stays in place of the lost one.
+        // If neither list contained the lost instance, it was meant to keep running. Keep a surplus
+        // instance in its place, if there is one.
         if count == self.old.len() + self.surplus.len() && self.surplus.pop().is_none() {
             self.kept -= 1;
         }
@@ -214,7 +217,8 @@ impl Progress {
             )
         });
         let count = self.launchable();
-        // An instance waits for its idle volume, and gets no new one instead.
+        // An instance that has an unused volume must be launched on that volume. It never gets a
+        // new volume instead.
         let pinned = count.min(self.idle.len());
         for index in (0..pinned).rev() {
             if available.relaunch(&work, &self.idle[index]) {

@@ -1,8 +1,9 @@
 //! Proves that an app fits wherever the other apps are placed, without trying their orders.
 //!
-//! If the others need a total of `t` of a resource, fewer than `k` agents can lose more than `t /
-//! k` of it. So an app is safe if enough agents have capacity for it and for `t / k` more. It is
-//! also safe if it has a spare agent for each task of the others.
+//! Suppose that the other apps need a total of `t` of some resource. Then fewer than `k` agents can
+//! each lose more than `t / k` of that resource to them. So the app is certain to fit if enough
+//! agents have capacity for its tasks plus `t / k`. It is also certain to fit if it has one spare
+//! agent for each task of the other apps.
 
 use crate::Uncertainty;
 use crate::available::{Arrival, Available};
@@ -14,37 +15,39 @@ use tepui_core::placement::Capacity;
 use tepui_core::resources::{Quantities, Resources, Scalar};
 use tepui_workload::{Demand, Needs};
 
-/// The values of `k` that are tried.
+/// The values that are tried for `k` in the proof that the module documentation describes.
 const DIVISORS: [usize; 6] = [1, 2, 4, 8, 16, 64];
 /// How many unsuitable agents an attempt skips before the next `k` is tried.
 const MISSES_MAX: usize = 200;
-/// The chance that a random port collides with a fixed one is ignored if it is below one in this
-/// many.
+/// A collision between a random port and a fixed port is ignored if its probability is below `1 /
+/// NEGLIGIBLE_ONE_IN`.
 const NEGLIGIBLE_ONE_IN: usize = 1_000;
 
 /// The total demand that competes with one app.
 #[derive(Default)]
 struct Rivals {
     amounts: Quantities,
-    /// The part of `amounts` that uses up the app's quota, or the resources that guarantees leave.
+    /// The part of `amounts` that also reduces what quotas allow the app: it uses either the app's
+    /// own quota, or the resources that remain after all guarantees.
     within_quota: Quantities,
     ports: usize,
-    /// The number of competing tasks; `usize::MAX` if there is hidden load.
+    /// The number of competing tasks; `usize::MAX` if some of the demand comes from tasks of
+    /// unknown number and size.
     tasks: usize,
     /// The number of competing tasks that need one of the app's fixed ports.
     on_same_port: usize,
 }
 
-/// One way to show that an app is safe.
+/// One attempt to prove that an app fits, wherever the competing tasks are placed.
 struct Attempt {
     needs: Needs,
-    /// How many agents the rivals can make unusable.
+    /// The maximum number of agents that the competing tasks can make unusable for the app.
     spoiled: usize,
     misses_max: usize,
 }
 
-/// Whether every app with a goal reaches it in any order. `hidden` also needs capacity, in tasks of
-/// any size.
+/// Whether every app that has a goal reaches it, in whatever order the apps are placed. `hidden` is
+/// additional demand from tasks of unknown sizes.
 pub fn holds(available: &Available<'_>, all: &[&Progress], hidden: &Resources) -> bool {
     let mut with_goal = all
         .iter()
@@ -70,7 +73,7 @@ pub fn endangered_port(available: &Available<'_>, all: &[&Progress]) -> Option<U
         let Some(port) = work.needs.ports.iter().find(|port| **port != 0) else {
             continue;
         };
-        // The port of an app with volumes is reserved.
+        // Skip apps with volumes too: their ports are reserved, so no other task can take them.
         if progress.goal.is_none() || count == 0 || work.has_volumes() {
             continue;
         }
@@ -245,8 +248,8 @@ impl Attempt {
                 misses += 1;
             }
             found += placed.len();
-            // The places for a single task are alternatives, so they must not count against each
-            // other in the constraints.
+            // If only one task is needed, the agents found are alternatives for it. They must then
+            // not be counted in the constraints, where they would exclude each other.
             if count > 1 {
                 for placement in placed {
                     work.census.borrow_mut().add(&placement.agent);

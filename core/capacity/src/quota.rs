@@ -15,13 +15,13 @@ use tepui_core::resources::{
 use tepui_core::time::Time;
 use tepui_export::{AgentState, Export};
 
-/// The computation steps that each quota adds to a run of the allocator.
+/// How many steps of the computation budget each quota adds to one run of the allocator.
 const QUOTA_STEPS: u64 = 50;
 
 /// The sums that quotas are compared with. They stay empty in a cluster without quotas.
 #[derive(Clone, Debug, Default)]
 pub struct Usage {
-    /// The unreserved resources that are free on open agents.
+    /// The unreserved resources that are free on the agents that send offers.
     free: Quantities,
     /// What each role with a quota uses or has reserved.
     consumed: BTreeMap<Role, Quantities>,
@@ -120,12 +120,13 @@ impl Usage {
             return None;
         }
         agents.spend(QUOTA_STEPS * relevant.len() as u64);
-        // If the allocator rejects the quotas or sums, the real master's would too, so nothing is
-        // available.
+        // If the allocator rejects the quotas or the totals, the real master's allocator would
+        // reject them too, so treat nothing as available.
         Some(self.allocate(agents, role, &relevant).unwrap_or_default())
     }
 
-    /// Whether the cluster has `needed` free, but the role's allowance is too small for it.
+    /// Whether the quota is the obstacle: the cluster has the `needed` resources free, but they
+    /// exceed the role's `allowance`.
     pub fn holds_back(&self, allowance: Option<&Quantities>, needed: &Quantities) -> bool {
         allowance.is_some_and(|left| !left.contains(needed)) && self.free.contains(needed)
     }

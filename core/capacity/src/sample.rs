@@ -27,7 +27,7 @@ use tepui_workload::{
     VolumeSource,
 };
 
-/// Longer than any wait of the scheduler for better offers.
+/// Longer than the scheduler ever waits for better offers.
 const QUIET_SECONDS: usize = 5;
 
 /// A cluster with one scheduler, named `marathon`.

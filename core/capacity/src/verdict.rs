@@ -90,19 +90,21 @@ pub enum Uncertainty {
     UnresponsiveHost(Name, String),
     /// This scheduler is not connected.
     Disconnected(String),
-    /// The app does not fit unless volumes of removed apps are deleted.
+    /// The app fits only if the volumes that removed apps have left behind are deleted.
     KeptVolumes(Name),
     /// Tasks that the export does not list would compete for scarce capacity.
     HiddenLoad,
     /// Some instances of the app fail, and others do not.
     Failures(Name),
-    /// After a rescue, the scheduler still searches for newer volumes of the app.
+    /// The scheduler's state was restored by a rescue, and the scheduler is still searching the
+    /// agents for newer volumes of the app.
     Rescued(Name),
     /// An agent has a volume of the app that its scheduler has not found yet.
     UnknownVolume(Name),
     /// The app needs this fixed port, which a new task of another app may get by chance.
     RandomPort(Name, u16),
-    /// The app scales down during a rolling update, while an instance waits for its volume.
+    /// The app scales down during a rolling update while one of its instances waits for its volume.
+    /// The result depends on whether the scheduler keeps that instance.
     ChoiceOfVolume(Name),
     /// The app needs this named network, in which no task runs yet.
     UnusedNetwork(Name, String),

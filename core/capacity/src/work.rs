@@ -20,7 +20,7 @@ use tepui_services::{App, HealthCheck, Services, Task, UnreachableStrategy};
 use tepui_workload::{Census, Constraint, Demand, Needs, Operator};
 
 /// A running task that has not passed its checks after this time counts as failing. Failed checks
-/// are ignored during their grace period, so only the time reveals them.
+/// are not reported during their grace period, so the elapsed time is the only sign of them.
 const READY_WITHIN_MS: i64 = 10_000;
 
 #[derive(Debug)]
@@ -32,8 +32,8 @@ pub struct Work {
     pub principal: Option<String>,
     pub accepts: Accepts,
     pub needs: Needs,
-    /// The counts for the constraints. A [`crate::progress::Progress`] changes them, and restores
-    /// them when it ends.
+    /// The task counts that constraints are evaluated against. A [`crate::progress::Progress`]
+    /// changes the counts, and restores them when it ends.
     pub census: RefCell<Census>,
     pub wanted: usize,
     pub limits: UpgradeLimits,
@@ -71,7 +71,7 @@ pub struct Work {
     pub replaces_unhealthy: bool,
     pub has_groups: bool,
     pub is_one_per_host: bool,
-    /// Whether the placement of one instance decides how many others fit.
+    /// Whether the agent chosen for one instance decides how many of the other instances fit.
     pub depends_on_first_choice: bool,
 }
 
@@ -184,8 +184,8 @@ impl Work {
         if work.is_on_every_agent {
             work.want_every_agent(agents);
         }
-        // The deployment may continue or be rolled back. That matters only if the two versions'
-        // tasks differ in size.
+        // The running deployment may continue or be rolled back. Which of the two happens affects
+        // capacity only if the tasks of the old and the new version differ in size.
         let mut instances = work.instances.iter();
         if is_changing
             && instances.any(|instance| differs_in_size(&instance.task.definition.app, app))
@@ -206,7 +206,8 @@ impl Work {
     /// the export leaves that uncertain.
     fn check_uncertainties(&mut self, agents: &Agents<'_>, services: &Services, app: &App) {
         if self.has_volumes() {
-            // A volume on which the new version has run stays with that version.
+            // While the update waits for approval, new tasks use the previous version. They cannot
+            // use a volume on which the new version has already run.
             if self.is_held {
                 self.uncertainty_if_fits = Some(Uncertainty::OpenDeployment(self.name.clone()));
             }
@@ -214,7 +215,7 @@ impl Work {
                 self.uncertainty_if_fits = Some(Uncertainty::UnknownVolume(self.name.clone()));
             }
             // Even after a scale-down, the scheduler may keep the instance on the unresponsive
-            // agent and stop another.
+            // agent and stop a different instance instead.
             let view = services.app(&app.id);
             let mut tasks = view.iter().flat_map(|view| view.tasks.values());
             if let Some(task) = tasks.find(|task| !agents.export.answers(&task.agent.id)) {
@@ -399,14 +400,16 @@ impl Work {
             let matters = match gap {
                 Gap::Described => true,
                 Gap::HiddenQuota(role) => *role == self.role.top(),
-                // A flag may restrict apps to reserved resources, or to unreserved ones.
+                // The scheduler's flags are unknown, and one of them can restrict apps to only
+                // reserved or only unreserved resources.
                 Gap::SchedulerSettings(name) => {
                     *name == self.name.scheduler
                         && agents.has_reservations
                         && self.needs.accepted_roles.is_empty()
                 }
-                // These gaps matter only for lost load, for one app, or for missing secrets, and
-                // are handled there.
+                // These gaps matter only in specific cases: when hidden load is lost, for one
+                // particular app, or when a secret is missing. The code for each case handles its
+                // gap.
                 Gap::HiddenApps
                 | Gap::HiddenJobs
                 | Gap::HiddenDeployment(_)

@@ -1,5 +1,6 @@
-//! Turns work into anonymous load, which uses the same resources and the same share of quotas, but
-//! never changes. This hides the work from a reader, and saves the cost of simulating it.
+//! Turns tasks and reservations into anonymous load, which uses the same resources and the same
+//! share of quotas, but never changes. This hides their details from the user who reads the export,
+//! and saves the cost of simulating them.
 
 use crate::{Agent, Apps, Export, Framework, Gap, Scheduler, Task, Viewer};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -20,7 +21,8 @@ use tepui_workload::reservation_key;
 const LOAD_ROLE: &str = "other-work";
 
 impl Export {
-    /// Turns the tasks that `keeps` rejects into load, and the executors that have no task left.
+    /// Turns the tasks for which `keeps` returns false into anonymous load. Executors that are left
+    /// without a task become load too.
     pub fn retain_tasks(&mut self, keeps: &dyn Fn(&FrameworkInfo, &Task) -> bool) {
         for framework in &mut self.frameworks {
             let info = &framework.info;
@@ -82,8 +84,8 @@ impl Export {
         Ok(())
     }
 
-    /// Replaces reservations and volumes by load, whether they are used or not. A task that uses
-    /// one becomes load too.
+    /// Turns the reservations and volumes that match `is_hidden` into anonymous load, whether or
+    /// not they are in use. Tasks that use them become load too.
     fn dissolve(&mut self, is_hidden: &dyn Fn(&Resource) -> bool) {
         let is_dissolved = |item: &Resource| item.kind.is_kept() && is_hidden(item);
         self.retain_tasks(&|_, task| !task.resources.iter().any(is_dissolved));
@@ -100,8 +102,9 @@ impl Export {
         }
     }
 
-    /// Renames the roles that the reader may not see to `other-1` and so on. Only their guarantees
-    /// are kept, because those decide what is left for the reader's work.
+    /// Renames the roles that the reader may not see to `other-1`, `other-2` and so on. Only the
+    /// quota guarantees of these roles are kept, because they decide how much is left for the
+    /// reader's own tasks.
     pub(crate) fn hide_roles(&mut self, viewer: &dyn Viewer) -> Result<(), DecodeError> {
         let may = |action, role: &Role| viewer.may(action, &Object::role(role.as_str()));
         let is_visible = |role: &Role| may(Action::ViewRoles, role) && may(Action::GetQuotas, role);
@@ -221,9 +224,10 @@ impl Agent {
     }
 
     fn add_load(&mut self, item: &Resource) {
-        // Revocable resources are not a part of the agent's total. A shared volume stays available.
+        // Skip revocable resources, which are not part of the agent's total, and shared volumes,
+        // which stay available while they are in use.
         if !item.kind.revocable && !item.kind.shared {
-            // This fails only if a damaged export uses a port or a disk twice.
+            // Ignore the error: it occurs only if a damaged export uses a port or a disk twice.
             let _ = self.load.include(item);
         }
     }
@@ -252,7 +256,8 @@ fn load_role(user: Option<&Role>) -> Role {
     Role::new(&name).unwrap_or_else(|_| load_role(None))
 }
 
-/// Returns the resource kind in the agent's flags from which a reservation or a volume was created.
+/// Returns the resource kind, as declared in the agent's flags, from which a reservation or a
+/// volume was created.
 fn as_flag(kept: &ResourceKind) -> ResourceKind {
     let mut kind = kept.clone();
     kind.reservations

@@ -91,7 +91,8 @@ pub struct Agent {
 pub enum AgentState {
     /// The agent responds to pings.
     Connected,
-    /// The agent responds, but is not offered: its disk is full, or it is not on the whitelist.
+    /// The agent responds, but its resources are not offered: its disk is full, or it is not on the
+    /// whitelist.
     Closed,
     /// The agent is unresponsive, but is not marked as unreachable yet.
     Silent,
@@ -108,7 +109,7 @@ pub struct Framework {
     pub is_connected: bool,
     /// Its tasks.
     pub tasks: Vec<Task>,
-    /// The framework's executors, without those that agents create for command tasks.
+    /// The framework's executors, except for the command executors that agents create themselves.
     pub executors: Vec<Executor>,
     /// The state of its scheduler, if that is one of Tepui's own.
     pub scheduler: Option<Scheduler>,
@@ -125,7 +126,7 @@ pub struct Task {
     pub agent_id: AgentId,
     /// The task's resources, allocated to its role.
     pub resources: Resources,
-    /// One of [`Framework::executors`] on its agent.
+    /// The task's executor, if it is one of [`Framework::executors`] on the same agent.
     pub executor_id: Option<ExecutorId>,
     /// Its latest state.
     pub state: TaskState,
@@ -270,7 +271,8 @@ impl Export {
             && !is_in_maintenance
     }
 
-    /// Whether an agent is in another region than the leader. Few frameworks get its offers.
+    /// Whether an agent is in a different region from the leader. Few frameworks get offers from
+    /// such an agent.
     #[must_use]
     pub fn is_remote(&self, agent: &Agent) -> bool {
         let regions = self

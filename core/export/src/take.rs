@@ -65,7 +65,9 @@ pub struct Source {
     operator: OperatorState,
     schedulers: SchedulerRecords,
     secrets: Arc<BTreeMap<String, Secret>>,
-    /// `Some` if the master is replayed, and so has only placeholders for the schedulers' entries.
+    /// The state of each scheduler from its own flight recording. `Some` only if the master is
+    /// replayed from a recording, in which case the master has only placeholders for the
+    /// schedulers' entries.
     recorded: Option<BTreeMap<FrameworkId, Recorded>>,
 }
 
@@ -94,7 +96,8 @@ impl Source {
         })
     }
 
-    /// For a master that is replayed: takes the state of schedulers from their own recordings.
+    /// Uses the schedulers' state from their own flight recordings. Call this if the master is
+    /// replayed from a recording.
     #[must_use]
     pub fn with_recorded(mut self, schedulers: BTreeMap<FrameworkId, Recorded>) -> Source {
         self.recorded = Some(schedulers);
@@ -289,8 +292,9 @@ impl Export {
         Ok(())
     }
 
-    /// Adds the secrets that the reader may list or use, and those that visible apps refer to.
-    /// `tepui why` already reveals whether the latter exist.
+    /// Adds the secrets that the reader may list or use, and the secrets that visible apps refer
+    /// to. The second group discloses nothing new, because `tepui why` already shows whether these
+    /// secrets exist.
     fn add_secrets(
         &mut self,
         secrets: &BTreeMap<String, Secret>,
@@ -331,8 +335,8 @@ fn apps(mut config: Config, entries: Entries) -> Scheduler {
     Scheduler::Apps(Arc::new(Apps::new(config, entries)))
 }
 
-/// Guesses the settings of a scheduler that has stored none. Its own role is the framework's first
-/// one, because group roles are added later.
+/// Guesses the settings of a scheduler that has not stored any. The scheduler's own role is taken
+/// to be the framework's first role, because the roles of groups are appended later.
 fn default_settings(framework: &FrameworkInfo) -> Config {
     let role = framework.roles.first().cloned().unwrap_or_else(Role::any);
     Config {
@@ -396,7 +400,8 @@ fn task(part: &TaskPart) -> Task {
     }
 }
 
-/// A job with only what decides where and when it runs. Its command is `program`.
+/// Returns a copy of the job with only the fields that decide where and when it runs. Its command
+/// is replaced by the placeholder `program`.
 #[must_use]
 pub fn without_program(job: &Job) -> Job {
     // No `..` here, so that adding a field forces a decision on whether to export it.

@@ -8,7 +8,8 @@ use tepui_schema::Tracer;
 
 #[test]
 fn the_schema_only_grows() {
-    // The order of agents is stored by name, so the tracer's sample strings must be a valid name.
+    // The setting for the order of agents is stored by its name, so the tracer's sample string must
+    // be one of the valid names.
     let mut tracer = Tracer::json("random");
     tracer.trace::<Export>("export");
     let schema = tracer.schema(Some(wire::VERSION));

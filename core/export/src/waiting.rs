@@ -1,5 +1,5 @@
-//! Sums up the work that waits for resources. Once that work is anonymous load, nothing else shows
-//! that it would take the capacity that a change frees.
+//! Sums up the resources that hidden or unlisted tasks are waiting for. Without this sum, the
+//! export would not show that these tasks will take the capacity that a change frees.
 
 use crate::{Export, Framework};
 use alloc::sync::Arc;
@@ -25,8 +25,9 @@ impl Export {
         }
     }
 
-    /// Adds an estimate for a third-party framework, of which it is only known that it wants
-    /// offers: one more task like its largest, of at least 1 CPU and 128 MiB.
+    /// Adds an estimate for a third-party framework that wants offers. Its real demand is unknown,
+    /// so assume that it wants one more task as large as its largest, and at least 1 CPU and 128
+    /// MiB.
     pub(crate) fn add_waiting_framework(&mut self, part: &FrameworkPart) {
         let mut roles = part.info.roles.iter();
         if !part.connected || roles.all(|role| part.suppressed.contains(role)) {

@@ -20,7 +20,8 @@ pub fn is_job(definition: &Value) -> bool {
 #[must_use]
 pub fn definitions(document: &Value) -> &[Value] {
     let mut inner = document;
-    // A group without an id would be the root, and would remove all other apps.
+    // Do not read a document without an id as a group: it would stand for the root group, and
+    // replacing that would remove all other apps.
     if document.get("id").is_none() && document.get("groups").is_none() {
         inner = document
             .get("apps")
@@ -75,8 +76,8 @@ fn add_members(group: GroupUpdate, all: &mut Vec<App>) {
     }
 }
 
-/// Reads a job, with the defaults of `tepui cron`. One without a trigger is due at `now`. Also
-/// returns the API's hints.
+/// Reads a job, with the defaults of `tepui cron`. A job without a trigger runs once, at `now`.
+/// Also returns the API's hints.
 ///
 /// # Errors
 /// The first invalid field.

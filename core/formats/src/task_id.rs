@@ -43,7 +43,8 @@ impl<'a> TaskIdParts<'a> {
         let (instance, suffix) = rest.split_at(rest.find(['.', '_']).unwrap_or(rest.len()));
         let container = match suffix.strip_prefix('.') {
             None => suffix.strip_prefix('_'),
-            // After a plain UUID, the suffix counts the launches.
+            // After a UUID without the prefix `instance-`, the suffix is a launch counter and not a
+            // container's name.
             Some(_) if !instance.starts_with("instance-") => None,
             Some(names) => names.split('.').next().filter(|name| *name != "_app"),
         };
@@ -55,7 +56,7 @@ impl<'a> TaskIdParts<'a> {
         })
     }
 
-    /// The id of the app or pod. `None` if no app can have it.
+    /// The id of the app or pod. `None` if `flat_app_id` is not a valid app id.
     #[must_use]
     pub fn app_id(&self) -> Option<PathId> {
         PathId::parse(&self.flat_app_id.replace('_', "/")).ok()

@@ -7,7 +7,7 @@ pub const DEPTH_MAX: usize = 100;
 /// and hundreds in memory, so a limit on the body's length is not enough.
 pub const MEMORY_BYTES_MAX: usize = 256 << 20;
 
-/// How much more memory the messages of one body may take.
+/// The memory that is still available for decoding the messages of one body.
 #[derive(Debug)]
 pub struct Budget {
     bytes_left: usize,

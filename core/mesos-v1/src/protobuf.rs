@@ -46,7 +46,8 @@ pub fn encode<M: Message>(message: &M) -> Vec<u8> {
     written(message)
 }
 
-// The generic functions only delegate, because they are compiled again for each type and package.
+// The work is done in this non-generic function, because the generic functions that call it are
+// compiled again for each type and package.
 fn written(message: &dyn Reflect) -> Vec<u8> {
     let mut out = Vec::with_capacity(USUAL_BYTES);
     write_message(message, &mut out);

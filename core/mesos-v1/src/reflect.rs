@@ -216,8 +216,9 @@ pub trait Field {
     fn each(&self, visit: &mut dyn FnMut(&str, Read<'_>));
 }
 
-// The `const` conditions below repeat what `from_scalar` and `blank` return. With them, the
-// compiler does not generate the other half of the code for each of several hundred types.
+// The `const` conditions below look redundant, because `from_scalar` and `blank` already return
+// `None` for the wrong kind of type. They let the compiler omit the unused branch for each of
+// several hundred types.
 impl<T: Single> Field for Option<T> {
     fn is_absent(&self) -> bool {
         self.is_none()

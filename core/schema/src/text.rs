@@ -158,8 +158,8 @@ impl Schema {
         Ok(())
     }
 
-    /// Checks the fields that are new in the types that `agreed` names, and in all types within
-    /// them. Builds with the `old` schema drop such a field only if it is zero, so its default must
+    /// Checks the new fields of the types listed in `agreed`, and of all types nested in them.
+    /// Builds with the `old` schema may drop such a field only if it is zero, so its default must
     /// be encoded as zeros.
     ///
     /// # Errors
@@ -234,8 +234,9 @@ impl Schema {
         }
     }
 
-    /// Compares `of`, a type in this schema, with `old_type` in the `old` one. Returns the pairs of
-    /// named types within them, which must be compared next; `None` if the two types differ anyway.
+    /// Compares `of`, a type in this schema, with `old_type` in the `old` schema. Returns the pairs
+    /// of named types within them, which must be compared next. Returns `None` if the two types
+    /// already differ in their structure.
     fn same_type<'a>(
         &self,
         of: &'a str,

@@ -36,7 +36,8 @@ impl Tracer {
         }
     }
 
-    /// Adds `T` and all types within it. New names go last.
+    /// Adds `T` and all types within it under `name`. Trace new top-level types after the existing
+    /// ones.
     ///
     /// # Panics
     /// When `T` contains itself, or rejects the values that the tracer gives it.
@@ -72,8 +73,8 @@ impl Tracer {
 struct At<'t> {
     tracer: &'t Tracer,
     place: usize,
-    /// The full name of the Rust type. It contains the paths of types, of which serde reports only
-    /// the names.
+    /// The full name of the Rust type, including module paths. Serde itself reports only the bare
+    /// names of types.
     of: &'static str,
 }
 
@@ -275,7 +276,7 @@ impl<'de> Deserializer<'de> for At<'_> {
             }
         };
         if name == "Result" {
-            // `Result` is generic, so each use is another type.
+            // `Result` is generic, so each use of it is traced as a separate type.
             return visitor.visit_enum(variant(&self.parts("result", 2)));
         }
         let number = self.found().named(self.place, &path, Kind::Enum, variants);
@@ -299,13 +300,13 @@ impl<'de> Deserializer<'de> for At<'_> {
     }
 }
 
-/// The fields of the type `number`.
+/// Yields the fields of the type that has the index `number` in the type table.
 struct Fields<'t> {
     tracer: &'t Tracer,
     number: usize,
     next: usize,
-    /// The tracer lets the data end before this field. If the struct can still be read, the field
-    /// has a default.
+    /// The index of the field before which the tracer ends the input. If the struct can still be
+    /// read, that field has a default.
     ended: Option<usize>,
 }
 
@@ -369,7 +370,7 @@ impl<'de> MapAccess<'de> for Items<'_> {
     }
 }
 
-/// The variant `path`, whose content is at `at`.
+/// The enum variant named `path`. `at` deserialises its content.
 struct Variant<'t> {
     at: At<'t>,
     path: String,

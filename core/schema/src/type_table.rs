@@ -1,4 +1,4 @@
-//! What was found out about the encoding of types, and how it becomes a schema.
+//! The table in which the tracer records how types are encoded, and its conversion to a schema.
 
 use super::text::{ALL, Kind, Schema};
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,8 +19,8 @@ enum Shape {
 pub(super) struct Entry {
     name: &'static str,
     pub(super) shape: usize,
-    /// Whether the field has a default, so that data of an older build may end before it; `None`
-    /// until that was tried.
+    /// Whether the field has a default, so that data from an older build may end before it. `None`
+    /// until the tracer has tested this.
     pub(super) optional: Option<bool>,
 }
 
@@ -32,7 +32,7 @@ struct Type {
     entries: Vec<Entry>,
 }
 
-/// What was found so far.
+/// The types and encodings that the tracer has discovered so far.
 #[derive(Debug, Default)]
 pub(super) struct TypeTable {
     shapes: Vec<Shape>,
@@ -41,7 +41,7 @@ pub(super) struct TypeTable {
     done: BTreeSet<usize>,
     /// The types that are being read, outermost first.
     open: Vec<usize>,
-    /// Increases with every finding, so that the tracer notices when it finds nothing new.
+    /// Counts the discoveries, so that the tracer notices when a pass finds nothing new.
     pub(super) news: usize,
 }
 
@@ -139,8 +139,8 @@ impl TypeTable {
         self.open.push(number);
     }
 
-    /// Records that the type `number` was read. `ended` is the field before which the data ended,
-    /// and whether the type could be read without this field.
+    /// Records that the type `number` was read. If the input was ended early, `ended` contains the
+    /// index of the first omitted field, and whether the type could be read without it.
     pub(super) fn close(&mut self, number: usize, ended: Option<(usize, bool)>) {
         self.open.pop();
         if let Some((index, accepted)) = ended {

@@ -16,14 +16,15 @@ use thiserror::Error;
 
 /// How long an expired token is kept, in milliseconds.
 const EXPIRED_TOKEN_RETENTION_MS: i64 = 7 * 24 * 60 * 60 * 1_000;
-/// The maximum number of bytes that encryption adds to a value.
+/// The maximum number of bytes by which encryption enlarges a value.
 const SEAL_BYTES_MAX: usize = 64;
 
 /// One change. Add new variants at the end, since records encode them by number.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs)]
 pub enum Change {
-    /// Seals new values with the cluster key `key`, if `former` is the one in use.
+    /// Switches to the cluster key `key` for encrypting new values. The change is rejected unless
+    /// the other field names the key that is in use.
     UseKey { former: Option<u64>, key: u64 },
     /// Switches to a stricter security mode. Requires a CA.
     SetMode(Mode),
@@ -50,7 +51,7 @@ pub enum Change {
     AddToken { id: TokenId, token: Token },
     /// Deletes a token and all tokens derived from it.
     DeleteToken { id: TokenId },
-    /// Uses a token with [`Grant::Login`] once.
+    /// Consumes one use of a token with [`Grant::Login`].
     UseLogin { id: TokenId, at: Wall },
     /// Adds or replaces a secret, and erases its history.
     SetSecret {

@@ -137,7 +137,7 @@ pub fn covers(pattern: &str, name: &str) -> bool {
     }
 }
 
-/// Like [`covers`], for a name in one of Mesos' ACLs. There only `ROLE/%` is a pattern.
+/// Like [`covers`], but for a name in a Mesos ACL, where the only pattern is `ROLE/%`.
 #[must_use]
 pub fn acl_covers(listed: &str, name: &str) -> bool {
     listed == name || (listed.ends_with("/%") && covers(listed, name))
@@ -278,7 +278,8 @@ impl Rights {
                 return any_covers(patterns, name);
             }
         }
-        // The object is the whole cluster, which requires access to all roles, apps and jobs.
+        // No role, app or job is named, so the target is the whole cluster. That requires access to
+        // all roles, apps and jobs.
         [&self.roles, &self.apps, &self.jobs]
             .iter()
             .all(|patterns| patterns.iter().any(|pattern| pattern == ALL))
@@ -288,7 +289,7 @@ impl Rights {
         // Images and Docker accept USER:GROUP and numeric IDs, so `0`, `00` and `+0` all mean root.
         let is_root = |part: &str| part == "root" || part.trim().parse::<i64>() == Ok(0);
         if user.split(':').any(is_root) {
-            // No pattern covers root.
+            // Root must be listed explicitly: no pattern matches it.
             return self.users.iter().any(|listed| listed == "root");
         }
         any_covers(&self.users, user)

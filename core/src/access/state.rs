@@ -179,7 +179,8 @@ pub struct Token {
 pub struct Secret {
     /// The current value, encrypted.
     pub value: Sealed,
-    /// The [`Access::revision`] that set the value. It never repeats, even after a deletion.
+    /// The [`Access::revision`] at which the value was set. A version is never reused, even if the
+    /// secret is deleted and created again.
     pub version: u64,
     /// When the value was set.
     pub changed: Wall,

@@ -210,7 +210,8 @@ fn tokens_end_with_their_parent_and_the_last_administrator_stays() {
         .unwrap();
     assert_eq!(access.tokens.keys().collect::<Vec<_>>(), [&TokenId(4)]);
     assert!(access.apply(&[own(5, Some(3))]).is_err());
-    // A deleted administrator must not keep a login under another name.
+    // Deleting a principal also deletes the tokens derived from its tokens, even those of other
+    // principals. Otherwise a deleted administrator could keep a login under another name.
     let other = String::from("ana");
     let of_other = token(6, Grant::Principal(other.clone()), None);
     let name_of_other = other.clone();

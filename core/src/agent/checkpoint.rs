@@ -39,9 +39,10 @@ pub struct Checkpoint {
     pub frameworks: BTreeMap<FrameworkId, FrameworkRecord>,
     /// Number of tasks launched so far; orders tasks by their launch.
     pub launches: u64,
-    /// Reservations and volumes that were made at run time.
+    /// The agent's dynamic reservations and persistent volumes, which were created at run time.
     pub kept: Resources,
-    /// Operations on resources whose outcome no master has acknowledged yet.
+    /// Operations on resources, such as reservations, whose outcomes no master has acknowledged
+    /// yet.
     pub operations: BTreeMap<OperationUuid, Arc<OperationReport>>,
     /// The cluster that the agent belongs to; zero if unknown.
     #[serde(default)]

@@ -127,7 +127,8 @@ fn of_attributes(sides: [&Attributes; 2], changes: &mut Vec<Change>) {
     }
 }
 
-/// The flags that restore the parts of `before` that changed.
+/// The command-line flags that would restore the previous values of everything that changed between
+/// `before` and `now`.
 pub(super) fn former_flags(before: &AgentInfo, now: &AgentInfo) -> String {
     let domain = |domain: &Domain| {
         let names = [&domain.region, &domain.zone].map(|name| format!("{name:?}"));

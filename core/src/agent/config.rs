@@ -19,8 +19,8 @@ pub struct Config {
     /// Upper bound of the first random wait between two attempts to register. This bound doubles
     /// with each round over all masters. Shorter than Mesos' 1 s, for a quick failover.
     pub registration_backoff: Duration,
-    /// The upper limit for `answer_timeout` and `registration_backoff` as they double.
-    /// `registration_backoff` is also capped at 3 s.
+    /// The upper limit for `answer_timeout` and `registration_backoff`, which both double after
+    /// failed attempts. `registration_backoff` is also capped at 3 s.
     pub registration_backoff_max: Duration,
     /// How long a connection may take to open.
     pub connect_timeout: Duration,
@@ -91,7 +91,7 @@ pub enum ConfigError {
     /// A duration or limit that must be positive is zero.
     #[error("{0} must be more than 0")]
     Zero(&'static str),
-    /// The upper bound of a doubling wait is below the first wait.
+    /// The maximum of an exponential backoff is below its initial wait.
     #[error("{0} must be at least the first wait")]
     Order(&'static str),
 }

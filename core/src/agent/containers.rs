@@ -156,9 +156,9 @@ impl AgentNode {
         self.destroy(container_id, cx);
     }
 
-    /// Ends an executor that has no live task, so that a kill before its first task leaves nothing
-    /// behind (MESOS-7863). A framework's own executor stays if it ever had a task, as the
-    /// framework may use it again.
+    /// Stops an executor that has no live task, so that a kill before its first task leaves nothing
+    /// behind (MESOS-7863). A framework's custom executor keeps running if it ever had a task,
+    /// because the framework may use it again.
     pub(super) fn end_if_unused(&mut self, container_id: &ContainerId, cx: &mut Context<'_>) {
         let Some(run) = self.runs.get(container_id) else {
             return;

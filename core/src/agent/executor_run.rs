@@ -27,7 +27,8 @@ pub(super) struct ExecutorRun {
     pub(super) peer: Option<Peer>,
     /// Whether the run's container is known to have started.
     pub(super) started: bool,
-    /// Whether a task was ever sent to the executor. Assumed after the agent's own restart.
+    /// Whether a task was ever sent to the executor. After the agent's own restart, this is assumed
+    /// to be true.
     pub(super) used: bool,
     /// Why the agent ends the run; becomes the reason in its tasks' terminal updates.
     pub(super) why: Option<Termination>,

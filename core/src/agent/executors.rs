@@ -142,7 +142,8 @@ impl AgentNode {
                 (false, None) => {}
             }
         }
-        // Killing one task of a group also ended the group's other tasks that were not launched.
+        // Drop the tasks that are no longer live: killing one task of a group above also terminated
+        // the group's other tasks that were not launched yet.
         unseen.retain(|task_id| {
             let task = self.checkpoint.task(&framework_id, task_id);
             task.is_some_and(super::checkpoint::TaskRecord::is_live)

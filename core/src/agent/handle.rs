@@ -144,7 +144,8 @@ impl AgentNode {
         if self.writes_since_snapshot < self.look_after_writes {
             return;
         }
-        // Counting is linear in the number of records, so it is not repeated at every write.
+        // Counting the records takes linear time, so `look_after_writes` skips the count until the
+        // journal may be too long.
         let records = self.checkpoint.tasks().count() + self.checkpoint.executors().count();
         let long = self.config.snapshot_after_writes.max(4 * records as u64);
         if self.writes_since_snapshot < long {
@@ -157,8 +158,8 @@ impl AgentNode {
         let write = Write::Snapshot(Arc::new(self.checkpoint.clone()));
         cx.push(Effect::Persist { sequence, write });
         if self.checkpoint.cluster != 0 {
-            // Builds of version 2 ignore the cluster's id in a snapshot, so the id is also written
-            // as a record of its own.
+            // Also write the cluster's id as a separate record, because agents of wire version 2
+            // ignore the id in a snapshot.
             let write = Write::OfCluster {
                 cluster: self.checkpoint.cluster,
                 used_at: self.checkpoint.used_at,

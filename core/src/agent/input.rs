@@ -71,7 +71,7 @@ pub enum Input {
     /// A new estimate of the resources that tasks have requested but do not use. The agent offers
     /// them to other tasks as revocable resources.
     Oversubscribed {
-        /// All revocable resources, including those that are lent already.
+        /// All revocable resources, including those that tasks already use.
         estimate: Resources,
     },
     /// Kill a container, because it uses more than it requested or interferes with other

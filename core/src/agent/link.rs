@@ -12,8 +12,9 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// The maximum wait between two attempts to find the leader. After a partition heals, the agent may
-/// receive no new tasks for this long. Slow masters are protected by `answer_timeout` instead.
+/// The maximum wait between two attempts to find the leader. It is short because, after a partition
+/// heals, the agent may receive no new tasks for this long. The backoff that protects slow masters
+/// from overload is `answer_timeout`, not this wait.
 const SEARCH_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// The state of the connection to the master.
@@ -40,8 +41,9 @@ pub(super) struct Registration {
     pub(super) address: String,
     pub(super) detector: Detector,
     pub(super) watch: LeaderWatch,
-    /// Executor exits since the agent sent its report on this connection, at most one for each
-    /// executor in that report. They are sent once the master has accepted the agent.
+    /// Executor exits that happened after the agent sent its registration on this connection: at
+    /// most one for each executor that the registration listed. They are sent once the master has
+    /// accepted the agent.
     pub(super) untold_exits: Vec<ToMaster>,
     rng: Rng,
     peers: u64,
@@ -101,8 +103,8 @@ impl Registration {
         }
     }
 
-    /// Counts an attempt to register that failed. Returns the number of failures in a row when it
-    /// is worth a warning.
+    /// Counts a failed attempt to register. Returns the number of consecutive failures if a warning
+    /// is due, otherwise `None`.
     pub(super) fn on_failure(&mut self) -> Option<u32> {
         self.failed = self.failed.saturating_add(1);
         let warns = self.failed >= ATTEMPTS_UNTIL_WARNING && self.failed.is_power_of_two();

@@ -85,8 +85,8 @@ pub struct AgentNode {
     pub(super) checkpoint: Checkpoint,
     pub(super) parked: Parked<Effect>,
     pub(super) writes_since_snapshot: u64,
-    /// The number of writes since the last snapshot at which to check again whether the journal is
-    /// too long.
+    /// When the number of writes since the last snapshot reaches this value, the agent checks again
+    /// whether the journal is too long.
     pub(super) look_after_writes: u64,
     pub(super) registration: Registration,
     pub(super) pings: Pings,
@@ -227,7 +227,8 @@ impl AgentNode {
         Some((&record.container_id, run.state))
     }
 
-    /// The revocable resources that the agent lends.
+    /// The revocable resources that the agent offers: resources that tasks have requested but do
+    /// not use.
     #[must_use]
     pub fn revocable(&self) -> &Resources {
         &self.revocable

@@ -151,7 +151,7 @@ pub enum Probe {
     AcknowledgementIgnored,
     /// The master sent a task again that the agent already has.
     RunRepeated,
-    /// The master reported a task that the agent does not have.
+    /// The master asked about a task that the agent does not have.
     TaskUnknown,
     /// The host was rebooted since the last run.
     Rebooted,

@@ -101,7 +101,8 @@ impl AgentNode {
         self.persist(Write::OperationSettled { report, kept }, cx);
         cx.notice(Notice::Operation { uuid, name, state });
         if failed {
-            // The leader assumes that the operation succeeded. Registering again corrects it.
+            // The leader has already applied the operation to its own records, assuming success.
+            // Register again, so that the leader receives the agent's actual resources.
             return self.on_master_lost(LostMaster::Contradicted, cx);
         }
         if let Some(volumes) = volumes_to_wipe {
@@ -126,7 +127,8 @@ impl AgentNode {
         Ok(total)
     }
 
-    /// Whether the agent has all dynamic reservations and persistent volumes in `needed`.
+    /// Whether the agent has all the dynamic reservations and persistent volumes that `needed`
+    /// contains.
     pub(super) fn has_kept(&self, needed: &Resources) -> bool {
         let kept = needed.kept();
         kept.is_empty() || self.total.contains_single(&kept.unallocated())

@@ -7,7 +7,8 @@ use crate::message::agent::ToMaster;
 use crate::resources::{Resources, ResourcesError};
 
 impl AgentNode {
-    /// Tells the leader about a new estimate, if it changes what can be lent.
+    /// Handles a new estimate of the unused resources. Reports it to the leader if it changes the
+    /// agent's revocable resources.
     pub(super) fn on_oversubscribed(&mut self, estimate: &Resources, cx: &mut Context<'_>) {
         // Revocable resources that are in use remain available, even if the new estimate is
         // smaller.

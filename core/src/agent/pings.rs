@@ -19,7 +19,8 @@ const DISK_STALL_MAX: Duration = Duration::from_secs(60);
 pub(super) struct Pings {
     /// Whether a ping has arrived since the last registration.
     has_arrived: bool,
-    /// The last durable write, and the time of the first ping that found the next one in progress.
+    /// While a write is pending: the last durable write, and the time of the first ping since which
+    /// no further write has become durable.
     stalled: Option<(WriteSequence, Time)>,
 }
 
@@ -36,8 +37,8 @@ impl Pings {
             _ => now,
         };
         self.stalled = (durable < parked.issued()).then_some((durable, since));
-        // The first answer confirms the registration, so it follows the updates that the agent has
-        // sent again with it.
+        // The leader treats the first ping answer as the confirmation of the registration. So that
+        // answer must not overtake the updates that the agent resent after registering.
         let is_first = !core::mem::replace(&mut self.has_arrived, true);
         !is_first && now.since(since) < DISK_STALL_MAX
     }
@@ -48,13 +49,15 @@ impl AgentNode {
         let message = ToMaster::Pong;
         let pong = Effect::ToMaster { peer, message };
         if self.registration.registered().is_none() {
-            // The agent is already waiting for the answer to its registration.
+            // The agent is not registered yet, and is waiting for the answer to its registration.
+            // So only answer the ping.
             return self.emit_when_durable(pong, cx);
         }
         if !registered {
             self.emit_when_durable(pong, cx);
             if self.stage == Stage::Serving {
-                // The master considers the agent disconnected, so it must register again.
+                // The ping says that the master does not consider this agent registered, so
+                // register again.
                 self.pause_updates();
                 self.ask(peer, cx);
             }

@@ -26,7 +26,8 @@ impl AgentNode {
         }
         if let Some(changed) = self.incompatible() {
             if self.checkpoint.frameworks.is_empty() || rebooted {
-                // No task can still be running, so the agent may continue under a new identity.
+                // The agent's description has changed incompatibly. But no task can still be
+                // running, so the agent may continue under a new identity.
                 self.retire(cx);
             } else {
                 return self.halt(Fatal::Incompatible(changed), cx);
@@ -95,14 +96,15 @@ impl AgentNode {
         })
     }
 
-    /// Discards the agent's identity. The new agent keeps only the count of its starts, and the
-    /// reservations and volumes that frameworks and operators have created.
+    /// Discards the agent's identity, so that it registers as a new agent. It keeps only the count
+    /// of its starts, and the reservations and volumes that frameworks and operators have created.
     pub(super) fn retire(&mut self, cx: &mut Context<'_>) {
         self.pause_updates();
         self.persist(Write::Retired, cx);
     }
 
-    /// Destroys containers without a record, which a retired agent left behind.
+    /// Destroys running containers of which the agent has no record. They were left behind when the
+    /// agent discarded its identity.
     fn destroy_orphans(&mut self, rebooted: bool, cx: &mut Context<'_>) {
         if rebooted {
             self.live_containers.clear();

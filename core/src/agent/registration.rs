@@ -34,7 +34,7 @@ impl AgentNode {
         self.stop_watching(cx);
     }
 
-    /// Stops watching for an unresponsive master, because the agent has no leader.
+    /// Stops checking whether the leader is responsive, because the agent currently has no leader.
     pub(super) fn stop_watching(&mut self, cx: &mut Context<'_>) {
         if let Some(question) = self.registration.watch.stop() {
             self.emit_when_durable(Effect::Close { peer: question }, cx);

@@ -43,11 +43,13 @@ impl AgentNode {
             return;
         }
         let verdict = match task {
-            // `judge` accepts GONE_BY_OPERATOR, because it also replays the journals of older
-            // versions, which stored it.
+            // Executors may not report states that only masters set. This is checked here because
+            // `judge` accepts GONE_BY_OPERATOR: it also replays the journals of older versions,
+            // which stored that state.
             _ if status.state.is_set_by_masters() => Verdict::Malformed,
             Some(task) => task.updates.judge(status),
-            // The task has ended and was acknowledged, or its framework was torn down.
+            // The agent has no record of the task: its terminal update was already acknowledged, or
+            // its framework was torn down. So treat the update as a repetition.
             None if status.update_id.is_some() => Verdict::Repeated,
             None => Verdict::Malformed,
         };

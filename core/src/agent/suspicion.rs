@@ -32,7 +32,8 @@ impl AgentNode {
         self.arm_watch();
     }
 
-    /// The leader announces the time of its next message, and lists all masters.
+    /// Handles the leader's heartbeat, which contains the interval until the next heartbeat and the
+    /// list of all masters.
     pub(super) fn on_alive(&mut self, now: Now, interval: Duration, masters: &Arc<[MasterInfo]>) {
         self.registration.detector.learn(masters);
         self.registration.watch.expect_alive(now.mono, interval);
@@ -48,7 +49,8 @@ impl AgentNode {
         self.follow_step(step, None, cx);
     }
 
-    /// The connection to another master, which will be asked for the leader, is open.
+    /// Handles a newly opened connection to another master, which the agent will ask who the leader
+    /// is.
     pub(super) fn on_question_connected(&mut self, peer: Peer, cx: &mut Context<'_>) {
         let step = self.registration.watch.on_connected(peer);
         self.follow_step(step, None, cx);
@@ -59,7 +61,7 @@ impl AgentNode {
         self.arm_watch();
     }
 
-    /// A master answered the question which master leads.
+    /// Handles another master's answer to the agent's question of who the leader is.
     pub(super) fn on_answer(&mut self, message: &ToAgent, cx: &mut Context<'_>) {
         let leader = match message {
             ToAgent::NotLeading { leader } => leader.as_ref(),
@@ -99,9 +101,9 @@ impl AgentNode {
                 self.ask_another(cx);
             }
             Step::Ask(peer) => {
-                // Any message makes a master respond. The leader responds with a ping that marks
-                // the agent as not registered on this connection. A follower responds with the
-                // leader's address.
+                // Send a `Pong` as the question, because a master responds to any message. The
+                // leader responds with a ping that marks the agent as not registered on this
+                // connection. A follower responds with the leader's address.
                 let message = ToMaster::Pong;
                 self.emit_when_durable(Effect::ToMaster { peer, message }, cx);
             }

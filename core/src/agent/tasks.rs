@@ -113,7 +113,8 @@ impl AgentNode {
         group: bool,
         cx: &mut Context<'_>,
     ) {
-        // Masters send no tasks to an agent that is being drained, so the drain is over.
+        // Masters send no tasks to an agent that is being drained. So receiving a task means that
+        // the drain is over.
         self.drain = None;
         let Some(framework_id) = framework.id.clone() else {
             cx.refuse("a framework without an id wants to run tasks".into());

@@ -21,15 +21,16 @@ impl AgentNode {
         }
     }
 
-    /// Stores that the volumes are in use now, and tells the leader. Tasks change their data
-    /// without any write of the agent, so nothing else would show that a copy is outdated.
+    /// Stores the current time as the last use of the persistent volumes, and tells the leader.
+    /// Tasks change the data in volumes without any write to the agent's journal, so only this time
+    /// shows that a copy of the work directory is outdated.
     pub(super) fn record_use(&mut self, cx: &mut Context<'_>) {
         // Skip the write while the disk is full, because a failed write is fatal for the agent.
         if self.full || cx.now.mono < self.next_use_at || !self.checkpoint.kept.has_volumes() {
             return;
         }
         self.next_use_at = cx.now.mono + USE_INTERVAL_MIN;
-        // The clock may have been set back.
+        // Keep `used_at` strictly increasing, even if the wall clock was set back.
         let later = Wall(self.checkpoint.used_at.0.saturating_add(1));
         let write = Write::OfCluster {
             cluster: self.checkpoint.cluster,
@@ -40,8 +41,8 @@ impl AgentNode {
         self.report_capacity(cx);
     }
 
-    /// Stores that a leader has refused this work directory as a copy. A later leader could not
-    /// find that out while the original is down.
+    /// Stores that a leader has refused this work directory as a copy of another agent's. Without
+    /// this record, a later leader could not detect the copy while the original agent is down.
     pub(super) fn note_duplicate(&mut self, cx: &mut Context<'_>) {
         if self.checkpoint.is_duplicate {
             return;

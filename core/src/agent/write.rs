@@ -20,7 +20,8 @@ pub enum Write {
         run: AgentRun,
         /// Identifies the host's boot.
         boot_id: String,
-        /// Identifies the first registration.
+        /// A random number that identifies the agent in its first registration, before it has an
+        /// id.
         nonce: u64,
         /// The agent's current description.
         info: Arc<AgentInfo>,
@@ -113,7 +114,7 @@ pub enum Write {
     OperationSettled {
         /// The outcome that is reported to the master.
         report: Arc<OperationReport>,
-        /// All reservations and volumes made at run time, after the operation.
+        /// All dynamic reservations and persistent volumes of the agent after the operation.
         kept: Resources,
     },
     /// The outcome of an operation was acknowledged.
@@ -121,8 +122,9 @@ pub enum Write {
         /// The operation.
         uuid: OperationUuid,
     },
-    /// The agent's membership of its cluster. Snapshots of version 2 do not contain the cluster, so
-    /// this is written again after each snapshot, for agents that go back to that version.
+    /// Records which cluster the agent belongs to. Snapshots of wire version 2 do not contain the
+    /// cluster's id, so this record is written again after each snapshot, in case the agent is
+    /// downgraded to that version.
     OfCluster {
         /// The cluster's id.
         cluster: u64,

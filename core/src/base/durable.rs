@@ -1,11 +1,11 @@
-//! Items that wait until a write is durable. The core holds back every reply that confirms a write
-//! until then, so that drivers need not follow any rule about order.
+//! Items that wait until a write is durable. The core itself holds back each reply that confirms a
+//! write until that write is on disk, so drivers do not have to order replies after writes.
 
 use alloc::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 
-/// The number of a write: 1 for the first write after the process has started, then without gaps.
-/// Each file to which a state machine writes (a lane) is numbered separately.
+/// The sequence number of a write. It starts at 1 when the process starts, and has no gaps. Each
+/// file to which a state machine writes (a lane) is numbered separately.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -39,7 +39,7 @@ impl<T> Default for Parked<T> {
 }
 
 impl<T> Parked<T> {
-    /// Numbers a new write.
+    /// Returns the sequence number for a new write.
     pub fn issue(&mut self) -> WriteSequence {
         self.issued = self.issued.next();
         self.issued

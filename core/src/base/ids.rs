@@ -22,7 +22,7 @@ pub enum IdError {
     /// `.` or `..`, which name directories.
     #[error("'{0}' is not allowed as an id: it names a directory")]
     Directory(String),
-    /// A character that could escape a path or a terminal.
+    /// The string contains a character that is unsafe in a path or in terminal output.
     #[error("an id must not contain {0:?}")]
     Character(char),
 }
@@ -135,8 +135,8 @@ string_id! {
     OperationId
 }
 
-/// A master and its replica of the log. The number comes from the configuration, and orders ballots
-/// of the same round.
+/// Identifies a master and its replica of the log. The number comes from the configuration, and
+/// breaks ties between Paxos ballots of the same round.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]

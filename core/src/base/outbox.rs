@@ -3,7 +3,8 @@
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// A bounded buffer of effects. It is reused, so that it allocates nothing after a while.
+/// A bounded buffer of effects. It is reused for every input, so it stops allocating once it has
+/// grown large enough.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Outbox<E> {
     items: Vec<E>,
@@ -11,8 +12,8 @@ pub struct Outbox<E> {
 }
 
 impl<E> Outbox<E> {
-    /// `limit` is the maximum number of effects of one input. To exceed it is a bug, not an
-    /// overload, and panics.
+    /// Creates an outbox. `limit` is the maximum number of effects that one input may produce.
+    /// Exceeding it indicates a bug rather than overload, and panics.
     #[must_use]
     pub const fn new(limit: usize) -> Outbox<E> {
         Outbox {

@@ -57,7 +57,7 @@ impl Rng {
     #[must_use]
     pub fn fork(&self, name: &str) -> Rng {
         let mut child = ChaCha8Rng::from_seed(self.key);
-        // Stream 0 is the parent's own.
+        // Set the lowest bit so that the stream number is never 0, which the parent uses.
         child.set_stream(fnv1a(name.as_bytes()) | 1);
         let mut key = [0; 32];
         child.fill_bytes(&mut key);
@@ -85,7 +85,7 @@ impl Rng {
         }
     }
 
-    /// Uniform in `[low, high)`; `low` where the range is empty.
+    /// A uniformly random duration in `[low, high)`, or `low` if the range is empty.
     pub fn between(&mut self, low: Duration, high: Duration) -> Duration {
         let nanos = |d: Duration| u64::try_from(d.as_nanos()).unwrap_or(u64::MAX);
         let low = nanos(low);

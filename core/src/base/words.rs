@@ -3,7 +3,8 @@
 use alloc::format;
 use alloc::string::{String, ToString};
 
-/// `1 task`, `3 tasks`. The plural of `thing` must end with an added s.
+/// Formats a count with its noun, as in `1 task` or `3 tasks`. The plural of `thing` must be formed
+/// by appending `s`.
 pub fn counted(number: &dyn ToString, thing: &str) -> String {
     let ending = by_number(number, "", "s");
     format!("{} {thing}{ending}", number.to_string())

@@ -26,9 +26,9 @@ const ANSWER_TOLERANCE: Duration = Duration::from_millis(750);
 /// master that does not answer.
 const QUESTION_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// If a master reports no new leader, an election may be in progress. The node asks the same master
-/// again after the time since the leader's last message, divided by this number. This adds little
-/// delay to a short outage, and causes few requests in a long one.
+/// If the queried master reports no new leader, an election may be in progress, so the node asks
+/// that master again. The wait is the time since the leader's last message, divided by this number.
+/// This adds little delay to a short outage, and causes few requests in a long one.
 const AGAIN_PART: u32 = 8;
 
 /// The shortest wait before a question is repeated.
@@ -37,8 +37,9 @@ const WAIT_MIN: Duration = Duration::from_millis(100);
 /// The longest wait before a question is repeated, and the longest wait for an answer.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// If another master still reports the unresponsive master as the leader after this multiple of the
-/// tolerance, the connection itself must be dead, and the node opens a new one.
+/// If the leader has sent nothing for this many times the tolerated delay, and another master still
+/// reports it as the leader, the connection itself must be dead. The node then opens a new
+/// connection.
 const DEAD_AFTER: u32 = 3;
 
 /// The state of the connection on which another master is asked who leads.
@@ -50,7 +51,7 @@ enum Stage {
     Answered,
 }
 
-/// Another master's answer to the question who leads.
+/// Another master's answer when it is asked who the leader is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer<'a> {
     /// The queried master is the leader.
@@ -65,7 +66,7 @@ pub enum Answer<'a> {
 pub enum Step {
     /// Nothing.
     Wait,
-    /// Close this connection, if any, and connect to another master.
+    /// Close this connection, if any, and connect to another master to ask it who the leader is.
     Dial(Option<Peer>),
     /// Ask on this connection which master leads.
     Ask(Peer),
@@ -181,8 +182,8 @@ impl LeaderWatch {
             }
             unanswered => {
                 self.question = None;
-                // If there is no other master to ask, only a message from the master in use can end
-                // the silence.
+                // If there is no other master to ask, set no deadline. The node can only wait for a
+                // message from its current master.
                 self.due = None;
                 Step::Dial(unanswered.map(|(peer, _)| peer))
             }
@@ -290,7 +291,8 @@ mod tests {
         }
     }
 
-    /// The leader last sent something at 0, and another master is being asked.
+    /// Returns a watch whose leader sent its last message at time 0, and which is now asking
+    /// another master who the leader is.
     fn asking() -> (LeaderWatch, Time) {
         let mut watch = LeaderWatch::default();
         watch.expect_alive(at(0), INTERVAL);

@@ -1,4 +1,5 @@
-//! The masters' addresses. The log contains the masters' ids; addresses may change at every start.
+//! Tracks the masters' current addresses. The log identifies masters by their ids, because an
+//! address may change at every start.
 
 use crate::ids::MasterId;
 use crate::log::Membership;
@@ -9,8 +10,8 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use serde::{Deserialize, Serialize};
 
-/// Known addresses of masters. The address that a master announced when it connected takes
-/// precedence over the configured one, and that over the one in the log.
+/// Known addresses of masters. In order of precedence: the address that a master announced when it
+/// connected, the configured address, and the address in the log.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Addresses {
     announced: BTreeMap<MasterId, String>,
@@ -38,8 +39,8 @@ impl Addresses {
         true
     }
 
-    /// Removes the address of a master that disconnected and is not a member. Returns whether there
-    /// was one.
+    /// Removes the announced address of a master that disconnected and is not a member. Returns
+    /// whether an address was removed.
     pub(super) fn forget_stranger(&mut self, id: MasterId, members: &Membership) -> bool {
         !members.contains(id) && self.announced.remove(&id).is_some()
     }

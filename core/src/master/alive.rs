@@ -19,10 +19,10 @@ use core::ops::Bound;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// The number of parts into which the messages of one interval are divided.
+/// The heartbeats of one interval are sent in this many batches, spread over the interval.
 const PARTS: usize = 20;
 
-/// The minimum number of messages that are sent together.
+/// The minimum number of heartbeats in one batch.
 const PART_MIN: usize = 64;
 
 /// The type of node at the other end of a connection.
@@ -32,13 +32,13 @@ pub(super) enum Listener {
     Scheduler,
 }
 
-/// The connections that this leader serves, and when the next messages to them are due.
+/// The connections to which this leader sends heartbeats, and when the next heartbeats are due.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Alive {
     interval: Duration,
     masters: Arc<[MasterInfo]>,
     listeners: BTreeMap<Peer, Listener>,
-    /// The last connection to which the current round has sent its message; `None` between rounds.
+    /// The last connection that was sent its heartbeat in the current round; `None` between rounds.
     told: Option<Peer>,
     round_began: Time,
     due: Time,
@@ -60,8 +60,8 @@ impl Alive {
         self.masters = masters;
     }
 
-    /// Adds a connection that the leader has accepted, and sends it the first message at once. The
-    /// message contains the interval.
+    /// Adds a connection that the leader has accepted, and sends it the first heartbeat at once.
+    /// The heartbeat tells the receiver the interval.
     pub(super) fn add(&mut self, peer: Peer, listener: Listener, fx: &mut Outbox<Effect>) {
         self.listeners.insert(peer, listener);
         self.send_alive(peer, listener, fx);
@@ -75,7 +75,7 @@ impl Alive {
         self.due
     }
 
-    /// Sends the next part of the messages, if it is due.
+    /// Sends the next batch of heartbeats, if it is due.
     pub(super) fn on_tick(&mut self, now: Time, fx: &mut Outbox<Effect>) {
         if self.due > now {
             return;

@@ -160,7 +160,8 @@ impl MasterNode {
             let state = snapshot::encode(&self.registry, &self.config.registry.format);
             self.feed_log(out.now, log::Input::SnapshotTaken { through, state });
         } else {
-            // Encoding the entries of schedulers can take longer than the leader's lease.
+            // Let the driver encode the snapshot: with the entries of replicated schedulers,
+            // encoding can take longer than the leader's lease lasts.
             let registry = snapshot::Frozen::new(&self.registry);
             out.fx.push(Effect::EncodeSnapshot { through, registry });
         }
@@ -273,8 +274,8 @@ impl MasterNode {
                 let input = leading::Input::Stored { operation, result };
                 serving.handle_now(out.now, input, &self.registry, &mut self.leading_fx);
                 if prunes {
-                    // One operation prunes a limited number of agents, so there may be more to
-                    // prune.
+                    // One `Prune` operation removes only a limited number of agents, so check
+                    // whether more are left.
                     self.prune(out.now);
                 }
             }
@@ -294,7 +295,8 @@ impl MasterNode {
                     ToAgent::Registered { .. } | ToAgent::Reregistered { .. }
                 );
                 out.send_to_agent(peer, message);
-                // The connection may have broken while this leader was being recorded.
+                // Start heartbeats only if the connection is still open. It may have broken while
+                // the registry was recording this master as the leader.
                 if takes && self.connections.contains(&peer) {
                     serving.alive.add(peer, Listener::Agent, out.fx);
                 }

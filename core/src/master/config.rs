@@ -21,8 +21,9 @@ pub struct Config {
     pub registry: registry::Config,
     /// Settings that apply while this master leads.
     pub leading: leading::Config,
-    /// How many messages of agents and schedulers may wait between the election and the moment when
-    /// the new leader is recorded. Further ones are rejected as if this master did not lead.
+    /// How many messages of agents and schedulers are queued between this master's election and the
+    /// moment when the registry records it as the leader. Further messages are rejected as if this
+    /// master did not lead.
     pub held_max: usize,
     /// How often the leader sends a heartbeat to agents and schedulers.
     pub alive_interval: Duration,

@@ -68,9 +68,9 @@ pub enum Effect {
         /// The answer, or why the request was refused.
         answer: Result<operator::Answer, operator::Refusal>,
     },
-    /// Encode a snapshot without blocking the master, and send
-    /// [`Input::SnapshotEncoded`](super::Input::SnapshotEncoded) then. No second one is requested
-    /// before that.
+    /// Encode a snapshot without blocking the master, and then send
+    /// [`Input::SnapshotEncoded`](super::Input::SnapshotEncoded). The master requests no other
+    /// snapshot until it has received that input.
     EncodeSnapshot {
         /// The last position of the log that the registry contains.
         through: log::Position,

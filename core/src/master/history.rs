@@ -20,7 +20,8 @@ pub(super) struct History {
 }
 
 impl History {
-    /// Call this before `batch` is applied. Returns the agents to pass to [`Self::after_batch`].
+    /// Call this before `batch` is applied, to save the descriptions of agents that it marks as
+    /// gone. Returns the agents that the batch marks or prunes, to pass to [`Self::after_batch`].
     pub(super) fn before_batch(&mut self, batch: &Batch, registry: &Registry) -> Vec<AgentId> {
         let mut named = Vec::new();
         for operation in &batch.operations {
@@ -42,7 +43,8 @@ impl History {
         named
     }
 
-    /// Forgets those of the `named` agents that the registry does not list as gone.
+    /// Call this after the batch was applied. Drops the saved description of each agent in `named`
+    /// that the registry does not list as gone.
     pub(super) fn after_batch(&mut self, named: &[AgentId], registry: &Registry) {
         for id in named {
             if !registry.gone().contains_key(id) {

@@ -145,7 +145,8 @@ fn holds_a_bounded_number(node: &MasterNode) -> Result<(), String> {
     let MasterState::Recording(recording) = &node.state else {
         return Ok(());
     };
-    // For each connection with held messages, one `Disconnected` may be held as well.
+    // Besides the `held_max` messages, one `Disconnected` may be held for each connection that sent
+    // one of them. So the bound is twice `held_max`.
     let held = recording.held.len();
     let bound = 2 * node.config.held_max;
     if held <= bound {

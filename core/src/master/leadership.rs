@@ -17,7 +17,8 @@ use alloc::format;
 use alloc::vec::Vec;
 use core::mem;
 
-/// How many messages that waited for a new leader are handled with each input.
+/// Messages are queued while the registry records a new leader. Afterwards, this many of them are
+/// handled with each input.
 const HELD_PER_INPUT: usize = 512;
 
 impl MasterNode {
@@ -58,8 +59,8 @@ impl MasterNode {
         }));
     }
 
-    /// Starts to serve, because the registry now has this master as the leader. Messages that
-    /// waited are handled first.
+    /// Starts to handle agents and frameworks, because the registry now records this master as the
+    /// leader. Messages that were queued since the election are handled first.
     pub(super) fn on_recorded(&mut self, out: &mut Out<'_>) {
         let state = mem::replace(&mut self.state, MasterState::Following);
         let MasterState::Recording(recording) = state else {
@@ -85,7 +86,9 @@ impl MasterNode {
             version: registry.version(),
             agents: registry.admitted().len() as u64,
         });
-        // The leaders of schedulers may have been lost together with the last leading master.
+        // The leading instances of replicated schedulers may have failed together with the previous
+        // leading master. Check whether they still accept connections, to shorten the wait for dead
+        // ones.
         for record in registry.schedulers().values() {
             let address = record.term().address.clone();
             out.fx.push(Effect::CheckListening { address });
@@ -121,7 +124,8 @@ impl MasterNode {
         out.notice(Notice::Demoted { ballot, why });
     }
 
-    /// Ends the leadership although the log still has this master as the leader.
+    /// Stops acting as the leader voluntarily, while the replicated log still considers this master
+    /// the leader.
     pub(super) fn step_down(&mut self, out: &mut Out<'_>) {
         let Some(ballot) = self.state.ballot() else {
             return;

@@ -255,9 +255,9 @@ impl MasterNode {
         self.on_registration(out.now.mono, &message);
         match &mut self.state {
             MasterState::Leading(serving) => {
-                // Every agent's connection starts with one of these messages. To look at the
-                // message is cheaper than to look up the connection each time, since most messages
-                // only answer a ping.
+                // Record the connection only on a registration, which is the first message on every
+                // agent's connection. Checking the message type is cheaper than looking up the
+                // connection for every message, most of which are ping answers.
                 if matches!(
                     message,
                     agent::ToMaster::Register { .. } | agent::ToMaster::Reregister(_)
@@ -325,8 +325,8 @@ impl MasterNode {
             MasterState::Recording(recording) if self.connections.contains(&peer) => {
                 recording.held.push(input);
             }
-            // The connection is not subscribed, and its next message will carry the new
-            // permissions.
+            // Nothing to update: the connection is not subscribed, and its next message will carry
+            // the new permissions.
             _ => {}
         }
     }

@@ -80,7 +80,7 @@ pub enum Notice {
     },
 }
 
-/// The subject and the verb of a sentence about stranded agents.
+/// Formats "1 agent reaches" or "N agents reach", for messages about stranded agents.
 fn agents_reach(count: u32) -> String {
     match count {
         1 => String::from("1 agent reaches"),

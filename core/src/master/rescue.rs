@@ -55,7 +55,7 @@ pub fn registry(remains: &Remains) -> Result<Rescued, RescueError> {
         let record = match action {
             Action::Append(record) => record,
             Action::Membership(masters) => {
-                // A cluster keeps its first id, as in the log.
+                // Use only the first cluster id that is found, as the replicated log does.
                 if cluster == 0 {
                     cluster = masters.cluster_id();
                 }

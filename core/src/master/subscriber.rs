@@ -26,7 +26,8 @@ pub struct Subscriber {
     pub principal: String,
     /// The principal's permissions.
     pub rights: Arc<Rights>,
-    /// The only replicated scheduler that it may join, if its certificate names one.
+    /// If the scheduler's certificate names a replicated scheduler: that name. It may not run an
+    /// instance of any other replicated scheduler.
     pub scheduler: Option<String>,
 }
 
@@ -49,7 +50,8 @@ impl Subscriber {
         }
     }
 
-    /// Whether the principal is one that only [`Subscriber::elected`] gives.
+    /// Whether this is an elected instance of a replicated scheduler: its principal has a prefix
+    /// that only [`Subscriber::elected`] assigns.
     pub(super) fn is_instance(&self) -> bool {
         INSTANCE_PREFIXES
             .iter()

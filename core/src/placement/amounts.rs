@@ -42,7 +42,7 @@ impl Dimension {
         }
     }
 
-    /// How many internal units are one of the units that users write: 1000 for cpus and GPUs,
+    /// The number of internal units per unit that users write. It is 1000 for cpus and GPUs,
     /// because these are counted in thousandths.
     #[must_use]
     pub fn units(self) -> i64 {

@@ -1,4 +1,4 @@
-//! The capacity of machines, and what of it is free.
+//! The capacity of machines, and how much of it is free.
 
 use super::shape::{Models, Shape, WHOLE_GPU_MILLI};
 use serde::{Deserialize, Serialize};
@@ -31,8 +31,8 @@ impl Capacity {
     }
 }
 
-/// Counts the GPU tasks on a machine by kind: tasks that use a part of a GPU are one kind, and
-/// tasks that use whole GPUs are one kind for each number of GPUs.
+/// Counts the GPU tasks on a machine by kind. All tasks that use a fraction of a GPU are one kind.
+/// Tasks that use whole GPUs are of the same kind if they use the same number of GPUs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Kinds([u16; GPUS_MAX + 1]);
 
@@ -73,7 +73,7 @@ pub struct Free {
     pub disk_mib: i64,
     /// The number of free ports.
     pub ports: i64,
-    /// What is free of all GPUs together, in thousandths of a GPU.
+    /// The total free capacity of all GPUs, in thousandths of a GPU.
     pub gpu_milli: i64,
     /// The model of the machine's GPUs.
     pub model: Models,
@@ -107,7 +107,7 @@ impl Free {
         }
     }
 
-    /// What is free of each GPU, in thousandths.
+    /// The free capacity of each GPU, in thousandths.
     #[must_use]
     pub fn devices(&self) -> &[i32] {
         &self.devices[..usize::from(self.count)]
@@ -122,7 +122,8 @@ impl Free {
             && self.runs(shape)
     }
 
-    /// Whether a task fits if only its cpus and GPUs count. Fragmentation is measured like this.
+    /// Whether a task fits when only its cpus and GPUs are considered. The fragmentation measure
+    /// uses this test.
     #[must_use]
     pub fn runs(&self, shape: &Shape) -> bool {
         if self.cpu_milli < shape.cpu_milli {

@@ -47,8 +47,9 @@ pub fn times(free: i64, asked: i64) -> i64 {
     }
 }
 
-/// How many more tasks fit if only the GPUs count. `gpu_milli` limits the number too: it may be
-/// less than the sum over the GPUs, if a part of them is reserved for others.
+/// How many more tasks fit when only the GPUs are considered. `free.gpu_milli` is an additional
+/// limit: it may be less than the sum of the GPUs' free capacities, if some of that capacity is
+/// reserved for others.
 fn by_devices(free: &Free, shape: &Shape) -> i64 {
     if shape.gpus == 0 {
         return i64::MAX;
@@ -60,9 +61,9 @@ fn by_devices(free: &Free, shape: &Shape) -> i64 {
         .map(|d| i64::from(d / milli))
         .collect();
     let gpus = i64::from(shape.gpus);
-    // A slot is the capacity for one task on one GPU. A task needs slots on different GPUs, so with
-    // `tasks` tasks at most `tasks` slots of each GPU count. That many tasks fit if `tasks * gpus`
-    // slots are left.
+    // A slot is the capacity for one task on one GPU. Each task needs its slots on different GPUs,
+    // so `tasks` tasks can use at most `tasks` slots of any one GPU. They fit if the usable slots
+    // of all GPUs add up to at least `tasks * gpus`.
     let fits =
         |tasks: i64| slots.iter().map(|slots| (*slots).min(tasks)).sum::<i64>() >= tasks * gpus;
     let most: i64 = slots.iter().sum::<i64>() / gpus;

@@ -3,10 +3,10 @@
 //! Descent", USENIX ATC 2023, section 4).
 //!
 //! For one class of tasks, the fragment of a machine is the free capacity that the class cannot
-//! use. If no such task fits on the machine, this is all of its free GPU capacity; otherwise it is
-//! what is free on GPUs that have too little for one task. The measure is the sum over the typical
-//! classes, weighted by their task counts. It is kept as an integer and divided by the sum of the
-//! counts only for display.
+//! use. If no such task fits on the machine, this is all of the machine's free GPU capacity.
+//! Otherwise it is the free capacity of those GPUs that have too little left for one task. The
+//! measure is the sum over the typical classes, weighted by their task counts. It is kept as an
+//! integer and divided by the sum of the counts only for display.
 
 use super::classes::Class;
 use super::free::Free;

@@ -9,7 +9,7 @@ use super::mix::Mix;
 use super::shape::Shape;
 use alloc::vec::Vec;
 
-/// For how many shapes the headroom is reported: the most frequent ones.
+/// The headroom is reported for this many of the most frequent task shapes.
 pub const SHAPES_MAX: usize = 10;
 
 /// For tasks of one shape, how many more fit into the cluster.
@@ -28,7 +28,8 @@ pub struct Room {
 pub struct Outlook {
     /// All idle resources.
     pub idle: Amounts,
-    /// The idle resources of machines on which no more task of the most frequent shapes fits.
+    /// The idle resources of the machines that cannot fit another task of any of the most frequent
+    /// shapes.
     pub stranded: Amounts,
     /// The idle GPU capacity that a typical task cannot use, summed over all typical tasks, in
     /// thousandths of a GPU. Divide by [`Outlook::tasks`] for the mean.
@@ -120,8 +121,8 @@ mod tests {
         mix.add(Shape::of(&"cpus:0.5".parse().unwrap()));
         let outlook = Outlook::of(&machines, &mix, 9);
         assert_eq!(outlook.stranded, Amounts::default());
-        // For the task without GPUs, all 3 GPUs count as fragments; for the other one, 2 do. The
-        // mean is 2.5.
+        // The task without GPUs cannot use any of the 3 free GPUs, and the other task cannot use 2
+        // of them. The mean is 2.5 GPUs.
         assert_eq!(outlook.fragment_milli(), 2_500.0);
     }
 }

@@ -38,20 +38,21 @@ pub enum Policy {
     WorstFit,
     /// The machine with the smallest dot product of its free cpu and GPU capacity and the task's.
     DotProd,
-    /// Prefers machines with a partly used GPU on which the task fits, then others with GPUs in
-    /// use, and last those whose GPUs are all idle.
+    /// Prefers machines where the task fits on a partly used GPU, then other machines with GPUs in
+    /// use, and last the machines whose GPUs are all idle.
     GpuPacking,
     /// Machines that run GPU tasks of the same kind come first.
     GpuClustering,
-    /// The machine whose fragment grows least by the task. The growth is rounded to 100 steps of a
-    /// sigmoid, as in the published scheduler.
+    /// The machine whose fragment (the GPU capacity that typical tasks cannot use) grows least when
+    /// the task is placed. The growth is rounded to 100 steps of a sigmoid, as in the published
+    /// scheduler.
     #[strum(to_string = "FGD")]
     Fgd,
-    /// The machine whose fragment grows least by the task, compared exactly.
+    /// Like [`Policy::Fgd`], but the growth of the fragment is compared exactly.
     #[strum(to_string = "FGDx")]
     FgdX,
-    /// The machine whose fragment grows least by the task, rounded to steps of 40 thousandths of a
-    /// GPU. The first of equally good machines is used.
+    /// Like [`Policy::Fgd`], but the growth of the fragment is rounded to steps of 40 thousandths
+    /// of a GPU. If several machines are equally good, the first is used.
     #[strum(to_string = "FGDq40")]
     FgdQ40,
 }
@@ -112,9 +113,9 @@ impl Policy {
     }
 }
 
-/// Chooses the GPUs for a task. `score` rates what is left of the machine, and the highest score
-/// wins. Returns this score and the GPUs. There is a choice only if the task needs a part of a GPU;
-/// of equally good GPUs the first one is used.
+/// Chooses the GPUs for a task. `score` rates the machine's free resources after the placement, and
+/// the highest score wins. Returns that score and the GPUs. There is a choice only if the task
+/// needs a fraction of a GPU. If several GPUs are equally good, the first is used.
 ///
 /// # Panics
 /// When the task does not fit.
@@ -130,7 +131,8 @@ pub fn best_devices(free: &Free, shape: &Shape, score: impl Fn(&Free) -> i64) ->
     }
     let mut best: Option<(i64, Devices)> = None;
     for (index, device) in free.devices().iter().enumerate() {
-        // An earlier GPU has the same amount free, and so the same score. The first one is used.
+        // Skip a GPU if an earlier GPU has the same free capacity: both have the same score, and
+        // the first one wins.
         let again = free.devices()[..index].contains(device);
         if *device < shape.gpu_milli || again {
             continue;

@@ -1,14 +1,14 @@
 //! The order in which machines are offered, when the task is not known yet.
 //!
-//! A [`Policy`] scores a machine for a given task, but an offer is made before the task is known.
-//! Therefore the machine on which the fewest typical tasks fit comes first: most tasks cannot use
-//! it, and those that can leave the machines with more free capacity to others. Among machines on
-//! which equally many tasks fit, the policy's score decides. It is the mean score over the classes
-//! that fit, weighted by their task counts. (The mean alone would compare tasks with one GPU on one
-//! machine to tasks with eight GPUs on another.)
+//! A [`Policy`] scores a machine for a given task, but an offer is sent before the task is known.
+//! So the machine on which the fewest typical tasks fit comes first. Most tasks cannot use that
+//! machine, and a task that can use it leaves the emptier machines to other tasks. Among machines
+//! on which equally many tasks fit, the policy's score decides. It is the mean score over the
+//! classes that fit, weighted by their task counts. (The mean alone would be misleading: it could
+//! compare one machine's score for one-GPU tasks with another machine's score for eight-GPU tasks.)
 //!
-//! `BestFit` and `WorstFit` order machines in the same way for every task. They are compared
-//! exactly here, not in the hundred steps of their scores.
+//! `BestFit` and `WorstFit` order machines in the same way for every task. For these two policies,
+//! machines are compared exactly here, and not by scores that are rounded to a hundred steps.
 
 use super::free::Free;
 use super::measure::Measure;
@@ -26,8 +26,8 @@ const STEPS: i128 = 1_000;
 pub struct Rank(i64, i64, i64);
 
 impl Policy {
-    /// The rank of a machine with these free resources. Of machines with the same mean score, the
-    /// one with less free capacity comes first, except with `FgdQ40`.
+    /// The rank of a machine with these free resources. If two machines have the same mean score,
+    /// the one with less free capacity comes first, except with `FgdQ40`.
     #[must_use]
     pub fn rank(self, free: &Free, typical: &Measure) -> Rank {
         let left = free.cpu_milli + CPUS_PER_GPU * free.gpu_milli;
@@ -115,7 +115,8 @@ mod tests {
     fn the_least_or_the_most_left_comes_first() {
         let machines = [free(64, 4), free(8, 1), free(64, 0), free(0, 8)];
         let none = typical(&[]);
-        // With 16 cpus for each GPU, the machines have 128, 24, 64 and 128 cpus left.
+        // Counting each GPU as 16 cpus, the machines have the equivalent of 128, 24, 64 and 128
+        // cpus free.
         let best = order(Policy::BestFit, &machines, &none);
         assert_eq!(best, [1, 2, 0, 3]);
         let worst = order(Policy::WorstFit, &machines, &none);
@@ -143,8 +144,8 @@ mod tests {
 
     #[test]
     fn the_least_growth_of_fragments_comes_first() {
-        // Half of the tasks need eight GPUs and half need one. After a small task, the rest of a
-        // machine with eight GPUs is of no use to the large ones.
+        // Half of the tasks need eight GPUs and half need one. Once a one-GPU task runs on a
+        // machine with eight GPUs, the eight-GPU tasks cannot use that machine.
         let typical = typical(&[(8, 8, 50), (1, 1, 50)]);
         let machines = [
             free(64, 8),
@@ -161,9 +162,10 @@ mod tests {
             assert_eq!(ordered[2..4].iter().sum::<usize>(), 3, "{policy}");
             assert_eq!(ordered[4], 0, "{policy}");
         }
-        // Taking one of eight GPUs leaves seven that half of the tasks cannot use: the fragment
-        // grows by 3.5. Taking all eight changes nothing. The mean is 1.75, times 100 tasks, 1000
-        // thousandths and 1000 steps. Taking one of three GPUs shrinks the fragment by 0.5.
+        // On the machine with eight GPUs, a one-GPU task leaves seven GPUs that half of the tasks
+        // cannot use, so the fragment grows by 3.5. An eight-GPU task leaves it unchanged. The mean
+        // growth is 1.75, which is scaled by 100 tasks, 1000 thousandths and 1000 steps. On a
+        // machine with three GPUs, a one-GPU task shrinks the fragment by 0.5.
         let score = |place: usize| mean_score(Policy::FgdX, &machines[place], &typical);
         let expected = [(100, -175_000), (50, 50_000), (50, 50_000)];
         let expected = expected.map(|(fitting, score)| (fitting, score * STEPS as i64));
@@ -186,7 +188,7 @@ mod tests {
             order(Policy::GpuPacking, &[free(64, 8), used], &typical),
             [1, 0]
         );
-        // The dot product is smallest on the machine with the least free.
+        // The dot product is smallest on the machine with the least free capacity.
         assert_eq!(
             order(Policy::DotProd, &[free(64, 8), used], &typical),
             [1, 0]

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 /// Thousandths in a whole GPU.
 pub const WHOLE_GPU_MILLI: i32 = 1000;
 
-/// A set of GPU models: one bit for each model in the cluster. For a task, no bits mean that it may
-/// use any model.
+/// A set of GPU models, with one bit for each model in the cluster. For a task, the empty set means
+/// that it may use any model.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]

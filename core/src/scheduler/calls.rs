@@ -156,7 +156,8 @@ impl SchedulerDriver {
         self.exit_when_flushed(cx);
     }
 
-    /// Asks the master again about tasks that it has not answered for, if that is due.
+    /// Repeats the reconciliation request for tasks that the master has not reported yet, if the
+    /// repetition is due.
     pub(super) fn ask_again(&mut self, cx: &mut Context<'_>) {
         if !self.is_subscribed() || self.stopping.is_some() {
             return;
@@ -183,7 +184,8 @@ impl SchedulerDriver {
             return;
         }
         cx.notice(Notice::Stopping { teardown });
-        // No master has any state of a framework without an id.
+        // A framework that has no id yet is unknown to all masters, so there is nothing to tear
+        // down.
         let teardown = teardown && self.info.id.is_some();
         self.stopping = Some(Stopping {
             teardown,
@@ -191,8 +193,8 @@ impl SchedulerDriver {
             deadline: cx.now.mono + self.config.teardown_timeout,
             call: None,
         });
-        // Stop reconciling. A request that stays due would keep the deadline in the past, and the
-        // process would spin until the master answers.
+        // Stop reconciling. Otherwise a reconciliation request that is due but never sent would
+        // keep the deadline in the past, and the process would spin until the master answers.
         self.reconciler.stop();
         if teardown && self.is_subscribed() {
             self.call(Call::Teardown, cx);
@@ -200,7 +202,8 @@ impl SchedulerDriver {
         self.exit_when_flushed(cx);
     }
 
-    /// Ends the driver if it stops without a teardown, and no call waits for the disk any more.
+    /// Stops the driver if it is shutting down without a teardown, and no call is still waiting for
+    /// a write to become durable.
     fn exit_when_flushed(&mut self, cx: &mut Context<'_>) {
         let done = self
             .stopping
@@ -216,7 +219,7 @@ impl SchedulerDriver {
         !self.is_ended() && stopping.is_some_and(|stopping| stopping.deadline <= now.mono)
     }
 
-    /// Ends the driver, because the shutdown is complete or has taken too long.
+    /// Stops the driver, because the shutdown is complete or has taken too long.
     pub(super) fn exit(&mut self, cx: &mut Context<'_>) {
         let exit = match self.stopping.take() {
             Some(stopping) => stopping.exit,
@@ -225,7 +228,7 @@ impl SchedulerDriver {
         self.end(exit, cx);
     }
 
-    /// Ends the driver at once with an error, even if calls are still waiting.
+    /// Stops the driver at once with an error, even if calls are still waiting.
     pub(super) fn fail(&mut self, message: String, cx: &mut Context<'_>) {
         self.end(Exit::failure(message), cx);
     }

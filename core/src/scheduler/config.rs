@@ -49,13 +49,13 @@ pub(crate) fn ordered(
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// While no leader is found, the scheduler waits for a random time between two attempts. This
-    /// is the maximum of the first wait. It is much shorter than in Mesos: a master that does not
-    /// lead answers at once at little cost, and after a failover there are no offers during this
-    /// wait.
+    /// The longest wait between the first two attempts to find the leader. The actual wait is
+    /// random. The default is much shorter than in Mesos, because a master that does not lead
+    /// answers at once at little cost, and because after a failover the scheduler gets no offers
+    /// during this wait.
     pub detection_backoff_factor: Duration,
-    /// The longest wait between two attempts to find the leader, and so the longest delay of a
-    /// scheduler after an outage.
+    /// The longest wait between two attempts to find the leader. It limits how long a scheduler
+    /// takes to reconnect once an outage is over.
     pub detection_backoff_max: Duration,
     /// How long the scheduler waits for the leader's answer to its first subscription. Doubles with
     /// each failure, as in Mesos.
@@ -64,8 +64,8 @@ pub struct Config {
     pub registration_backoff_max: Duration,
     /// Time limit for opening a connection.
     pub connect_timeout: Duration,
-    /// After a connection broke, the first attempt to connect again starts after a random time up
-    /// to this.
+    /// After a connection broke, the scheduler waits for a random time of at most this duration
+    /// before it first reconnects.
     pub reconnect_jitter: Duration,
     /// After this many missed heartbeats, the connection counts as broken.
     pub heartbeats_missed_max: u32,
@@ -83,11 +83,12 @@ pub struct Config {
     pub reconcile_interval: Duration,
     /// The maximum number of tasks in one `RECONCILE` call.
     pub reconcile_tasks_max: usize,
-    /// How many calls may wait for the disk. Further ones are dropped.
+    /// How many calls may wait for earlier writes to become durable. Further calls are dropped.
     pub calls_parked_max: usize,
     /// How many ended tasks are remembered with their last update, to recognize repeated updates.
     pub completed_tasks_max: usize,
-    /// How long the scheduler waits for the answer to a teardown. Then the process ends without it.
+    /// How long the scheduler waits for the answer to a teardown. After that, the process exits
+    /// without the answer.
     pub teardown_timeout: Duration,
     /// After this many records, a snapshot replaces the scheduler's log on disk, to keep it short.
     pub snapshot_after_writes: u64,

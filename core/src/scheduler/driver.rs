@@ -63,9 +63,9 @@ pub(super) enum Link {
     Ended,
 }
 
-/// A call that waits for earlier writes to become durable. It is sent on this connection only.
-/// After a reconnection it would be useless: the offers that it uses are invalid, and the update
-/// that it acknowledges is sent again.
+/// A call that waits for earlier writes to become durable. It is sent only on the connection that
+/// was open when it was created. After a reconnection it would be useless: any offers that it uses
+/// are invalid, and any update that it acknowledges is sent again.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Outgoing {
     pub(super) peer: Peer,
@@ -87,7 +87,7 @@ pub(super) struct Stopping {
 pub struct SchedulerDriver {
     pub(super) config: Config,
     pub(super) info: Arc<FrameworkInfo>,
-    /// Whether the driver serves an instance of a replicated scheduler.
+    /// Whether this driver belongs to an instance of a replicated scheduler.
     pub(super) is_instance: bool,
     /// Whether the master has accepted the instance on the current connection.
     pub(super) has_joined: bool,
@@ -108,8 +108,8 @@ pub struct SchedulerDriver {
     /// The roles that the last `SUBSCRIBE` call listed as suppressed.
     subscribed_without: BTreeSet<Role>,
     pub(super) outgoing: Parked<Outgoing>,
-    /// The write that contains the framework's id, if a master assigned the id after the last
-    /// start. No call is sent before this write is durable.
+    /// The write that stores the framework's id, if a master assigned the id since this process
+    /// started. No call is sent before this write is durable.
     pub(super) id_write: WriteSequence,
     pub(super) updates: Updates,
     pub(super) reconciler: Reconciler,
@@ -324,8 +324,8 @@ impl SchedulerDriver {
         let first = self.config.registration_backoff_factor;
         let most = self.config.registration_backoff_max;
         let timeout = doubled(first, self.unanswered, most);
-        // The time that the leader has for its answer is random. If a thousand schedulers have
-        // overloaded a new leader, they do not all subscribe again at once.
+        // Randomize the timeout for the leader's answer. If a thousand schedulers have overloaded a
+        // new leader, they then do not all subscribe again at once.
         let timeout = self.rng.between(timeout / 2, timeout);
         self.link = Link::Subscribing {
             peer,

@@ -45,8 +45,8 @@ impl SchedulerDriver {
         matches!(self.link, Link::Open { .. })
     }
 
-    /// The master with this ballot has accepted the instance. Returns false, and closes the
-    /// connection, if a later master has accepted it before.
+    /// Call this when the master with this ballot has accepted the instance. Returns false, and
+    /// closes the connection, if a master with a higher ballot has already accepted the instance.
     pub(super) fn on_joined(&mut self, ballot: Ballot, cx: &mut Context<'_>) -> bool {
         let is_current = self.is_taken_by(ballot, cx);
         if is_current && !self.has_joined {
@@ -71,8 +71,9 @@ impl SchedulerDriver {
         }
     }
 
-    /// Begins or ends a term: forgets everything about the previous logic. Updates that it handled
-    /// may not be stored, so the next logic must receive them again.
+    /// Sets the framework when a term begins or ends, and resets all state that belongs to the
+    /// previous term's logic. The effects of the updates that the previous logic handled may not be
+    /// stored, so the next logic must receive these updates again.
     pub(super) fn set_framework(&mut self, id: Option<FrameworkId>) {
         assert!(!self.is_subscribed(), "a subscription ends with its term");
         Arc::make_mut(&mut self.info).id = id;
@@ -82,7 +83,8 @@ impl SchedulerDriver {
         self.events.drain().for_each(drop);
     }
 
-    /// Numbers a write. Later calls wait until [`Self::on_persisted`] reports it.
+    /// Returns the sequence number for a new write. Later calls are held back until
+    /// [`Self::on_persisted`] reports that write as durable.
     pub(super) fn issue_write(&mut self) -> WriteSequence {
         self.outgoing.issue()
     }

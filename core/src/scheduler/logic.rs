@@ -36,9 +36,9 @@ pub enum Event {
         offer_id: OfferId,
     },
     /// A task's status. It is acknowledged once the logic has handled this event and the records
-    /// that it wrote are durable. Until the process restarts, the logic receives each update once.
-    /// But it can receive the same state twice: as an update, and as an answer when the driver
-    /// reconciles. So do not count the ends of tasks; record which tasks have ended.
+    /// that the logic wrote are durable. Until the process restarts, the logic receives each update
+    /// once. But it can receive the same state twice: as an update, and as an answer when the
+    /// driver reconciles. So do not count terminal statuses; record which tasks have ended.
     Update {
         /// The status.
         status: Arc<TaskStatus>,

@@ -16,9 +16,9 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-/// How often an event may cause further events within one input. For example, a dropped call is
-/// reported to the logic, which may react with another call. More rounds than this mean that the
-/// logic triggers itself endlessly.
+/// How many rounds of follow-up events one input may cause. For example, a dropped call is reported
+/// to the logic, which may react with another call. More rounds than this mean that the logic
+/// triggers itself endlessly.
 const SETTLE_ROUNDS_MAX: usize = 8;
 /// How many actions the logic may request for one event. Logics stay far below this, because they
 /// do large work in several ticks.
@@ -63,8 +63,8 @@ impl<F: Logic> FrameworkNode<F> {
         }
     }
 
-    /// Connects to the first master of the list first, instead of a random one. For a caller that
-    /// has found that this master answers.
+    /// Makes the node try the first master of the list first, instead of a random one. Use this if
+    /// the caller has already checked that this master responds.
     #[must_use]
     pub fn beginning_with_first_master(mut self) -> FrameworkNode<F> {
         self.driver.begin_with_first_master();

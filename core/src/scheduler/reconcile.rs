@@ -1,13 +1,12 @@
 //! Asks the master about tasks after each subscription, until it has reported on every one.
 //!
 //! The implicit `RECONCILE` call comes first. It contains no task ids, so the master reports all
-//! tasks of the framework. Tasks that are still open after a while are then asked about by id. A
-//! master that has just been elected does not report tasks whose agents have not re-registered yet,
-//! hence the repetitions.
+//! tasks of the framework. If some tasks are still open (not reported) after a while, the driver
+//! asks about them by id. It repeats these requests, because a master that has just been elected
+//! does not report tasks whose agents have not re-registered yet.
 //!
-//! Tasks on unreachable agents are asked about by id for as long as they are unreachable. Their
-//! agent may return without them, to a leader that has no record of them, and then no update would
-//! be sent.
+//! The driver also keeps asking by id about tasks on unreachable agents. Such an agent may return
+//! without the task, to a leader that has no record of the task, and then no update would be sent.
 
 use crate::ids::{AgentId, TaskId};
 use crate::model::{TaskState, TaskStatus};
@@ -17,7 +16,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// Plans the questions to the master about tasks whose state it has not reported yet.
+/// Schedules the reconciliation requests for tasks whose state the master has not reported yet.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Reconciler {
     open: BTreeMap<TaskId, Option<AgentId>>,
@@ -25,15 +24,16 @@ pub(super) struct Reconciler {
     unreachable: BTreeMap<TaskId, Option<AgentId>>,
     asked_about: u64,
     rounds: u32,
-    /// How many questions were asked since the subscription while the master owed no answer.
+    /// How many periodic requests were sent since the subscription, after the master had reported
+    /// all tasks.
     idle_rounds: u32,
     /// When to ask the master next.
     next: Option<Time>,
     active: bool,
 }
 
-/// If only unreachable tasks are left, most questions are about these. One in this many is about
-/// all tasks.
+/// If only unreachable tasks are left to reconcile, most requests name just these tasks. One in
+/// this many requests asks about all tasks.
 const ROUNDS_TO_ALL: u32 = 20;
 
 /// What to ask the master when a question is due.
@@ -60,9 +60,9 @@ impl Reconciler {
         *self = Reconciler::default();
     }
 
-    /// Call this when the master reports a task's state. Returns true if there was no unreachable
-    /// task before this one: the caller must then plan the next question again, because it is due
-    /// earlier.
+    /// Call this when the master reports a task's state. Returns true if this task is unreachable
+    /// and no task was unreachable before. The caller must then reschedule the next request, which
+    /// is due earlier when there are unreachable tasks.
     #[must_use]
     pub(super) fn on_answer(&mut self, status: &TaskStatus) -> bool {
         self.open.remove(&status.task_id);
@@ -121,9 +121,10 @@ impl Reconciler {
         Some(Question::Explicit(tasks.collect()))
     }
 
-    /// How long to wait before the next question. While tasks are open, the wait doubles from
-    /// `first` up to `most`. While the only tasks to ask about are unreachable, it is `most`.
-    /// Otherwise it doubles from `idle_first` up to `interval`; `None` if `interval` is zero.
+    /// Returns how long to wait before the next reconciliation request. While the master has not
+    /// reported all tasks, the wait doubles from `first` up to `most`. While the only tasks to ask
+    /// about are unreachable, it is `most`. Otherwise it doubles from `idle_first` up to
+    /// `interval`, or is `None` if `interval` is zero.
     pub(super) fn wait(
         &self,
         first: Duration,

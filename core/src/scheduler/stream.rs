@@ -69,8 +69,7 @@ impl SchedulerDriver {
                 }
             }
             E::Error { message } if self.stopping.is_some() => {
-                // The master has removed the framework already, which is what the shutdown should
-                // achieve.
+                // The master has already removed the framework, which was the goal of the shutdown.
                 let _ = message;
                 self.exit(cx);
             }
@@ -254,7 +253,8 @@ impl SchedulerDriver {
                 self.unanswered = self.unanswered.saturating_add(1);
                 self.lose(LinkEnd::Refused, cx);
             }
-            // The next term has another framework.
+            // The framework was removed, so give up this term. The next term gets a new framework
+            // id.
             Reject::Refused(why) if self.is_instance && why == FRAMEWORK_REMOVED => {
                 self.lose(LinkEnd::TermEnded, cx);
             }

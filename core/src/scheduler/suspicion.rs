@@ -61,9 +61,9 @@ impl SchedulerDriver {
                 self.ask_another(cx);
             }
             Step::Ask(peer) => {
-                // Any call would do, because only the error matters. The leader answers that no
-                // framework is subscribed on this connection; other masters answer with the
-                // leader's address.
+                // Any call works as the query, because only the resulting error matters. The leader
+                // answers that no framework is subscribed on this connection; other masters answer
+                // with the leader's address.
                 let message = ToMaster {
                     id: self.next_call(),
                     framework_id: None,

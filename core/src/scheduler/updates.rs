@@ -7,9 +7,9 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// How many updates of each task are remembered. An agent sends a task's next update only after the
-/// previous one was acknowledged, so the last id would almost be enough. But an old master may
-/// deliver an update late, when the next one has already arrived through the new master.
+/// How many update ids are remembered for each task. An agent sends a task's next update only after
+/// the previous one was acknowledged, so the last id would almost be enough. But a deposed master
+/// may deliver an update late, after the next update has already arrived through the new master.
 const REMEMBERED_PER_TASK: usize = 4;
 
 /// The ids of the last updates of each task that has not ended, and of the tasks that ended most
@@ -57,8 +57,8 @@ impl Updates {
             }
             task.handled.push(id);
         }
-        // For an unreachable or unknown task, there may never be another update. It counts as
-        // ended, so that its record is removed at some time.
+        // An unreachable or unknown task may never get another update. Treat it as ended, so that
+        // its record is eventually removed.
         let over = status.state.is_terminal()
             || matches!(status.state, TaskState::Unreachable | TaskState::Unknown);
         if let Some(task) = self.tasks.get_mut(&status.task_id)

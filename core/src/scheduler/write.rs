@@ -11,9 +11,9 @@ use thiserror::Error;
 /// newest [`Write::Snapshot`] and the records after it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Write {
-    /// The id that the master assigned. It must be durable before any call is made under it: a
-    /// scheduler that lost its id would subscribe as a new framework, and the first one would keep
-    /// its offers and tasks without a scheduler (Chronos 520).
+    /// The id that the master assigned. It must be durable before any call is made under it.
+    /// Otherwise a scheduler that lost its id would subscribe as a new framework, and the original
+    /// framework would keep its offers and tasks without a scheduler (Chronos issue 520).
     Framework(FrameworkId),
     /// A record of the framework's logic, which has its own encoding.
     Logic(#[serde(with = "crate::wire::bytes")] Arc<[u8]>),

@@ -27,7 +27,7 @@ const PHRASES: &[(&str, &str)] = &[
         "the authority|an authority|cluster's authority|new authority",
         "CA",
     ),
-    ("keeper|keepers", "watchdog"),
+    ("the keeper|its keeper|a keeper|keepers", "watchdog"),
     (
         "the rights|its rights|your rights|their rights|no rights|no right|the right to",
         "permission",

@@ -11,10 +11,10 @@ use tepui_benches::allocation::{
 };
 use tepui_render::{Plot, Series, Shape, Table};
 
-/// Whether to measure.
+/// The flags of the `allocation` report.
 #[derive(Args, Debug)]
 pub struct Options {
-    /// Only draw what was measured before.
+    /// Do not run the benchmark; only plot the results of its last run.
     #[arg(long)]
     no_measure: bool,
     /// Measure with few samples. The results are not exact enough to publish.

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use std::path::PathBuf;
 use tepui_render::Table;
 
-/// How to measure.
+/// The flags of the `append` report.
 #[derive(Args, Debug)]
 pub struct Options {
     /// How long each run takes.
@@ -26,9 +26,10 @@ pub struct Options {
 /// The output of `tepui measure append`.
 #[derive(Deserialize)]
 struct Measured {
-    /// Writing and syncing one block, without other load.
+    /// The time to write and sync one block, without other load.
     fdatasync: Figures,
-    /// Writing and syncing one block in each of three files at the same time, until two are synced.
+    /// The time to write and sync one block in each of three files concurrently, measured until two
+    /// of the files are synced.
     quorum_fdatasync: Figures,
     rows: Vec<Run>,
 }
@@ -43,8 +44,9 @@ struct Run {
     kernel_ms: f64,
 }
 
-/// The number of writers, and the writes per second of etcd 3.4 with three nodes on one disk of
-/// this kind of machine. The last entry is from `etcdctl check perf` with its large load.
+/// Pairs of a number of writers and the writes per second of etcd 3.4, measured with three nodes on
+/// one disk, on the same kind of machine as Tepui. The last entry is from `etcdctl check perf` with
+/// its large load.
 const ETCD: [(u64, f64); 3] = [(1, 1_292.0), (16, 4_555.0), (64, 4_794.0)];
 
 /// Measures and writes `append.md`.

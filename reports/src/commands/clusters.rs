@@ -13,15 +13,15 @@ use std::thread;
 use std::time::Duration;
 use tepui_render::Table;
 
-/// How often the memory of a run is read. Its peak can be missed by at most what the run allocates
-/// in this time.
+/// How often the memory use of a run is polled. The reported peak can be too low by at most what
+/// the run allocates in one interval.
 const MEMORY_POLL: Duration = Duration::from_millis(50);
 
 /// The size of a simulated cluster, and the length of its run.
 struct Cluster {
     agents: u32,
     frameworks: u32,
-    /// The tasks of each framework.
+    /// The number of tasks in each framework.
     tasks: u32,
     /// Simulated seconds until everything must have converged.
     seconds: u32,
@@ -141,7 +141,7 @@ impl Cluster {
     }
 }
 
-/// The most resident memory that a process had so far. Zero if the process has ended.
+/// The peak resident memory of a process so far. Zero if the process has exited.
 pub(super) fn peak_memory_kib(pid: u32) -> u64 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));

@@ -1,5 +1,5 @@
-//! Measures the loss of the leader on a real cluster: killed with `kill -9`, compared with Mesos,
-//! or stopped, so that it no longer answers.
+//! Measures failover on a real cluster. The leader is either killed with `kill -9`, in which case
+//! the results are compared with Mesos, or suspended so that it no longer responds.
 
 use super::{Error, Figures, MESOS_ISOLATION, real_isolation};
 use crate::{Report, Setup};
@@ -10,9 +10,9 @@ use tepui_render::Table;
 /// How the leader is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum How {
-    /// kill -9.
+    /// The leader is killed with `kill -9`.
     Kill,
-    /// kill -STOP.
+    /// The leader is suspended with `kill -STOP`.
     Stop,
 }
 
@@ -26,13 +26,13 @@ impl How {
     }
 }
 
-/// How often to lose the leader, and how.
+/// The flags of the `failover` report.
 #[derive(Args, Debug)]
 pub struct Options {
     /// How the leader is lost.
     #[arg(long, default_value = "kill")]
     how: How,
-    /// How often the leader is lost.
+    /// How many failovers to trigger.
     #[arg(long, default_value_t = 20)]
     kills: u32,
     /// How many agents run.
@@ -53,7 +53,7 @@ struct Measured {
     tasks_lost: u64,
 }
 
-/// The median and the range of the times of Mesos, in ms.
+/// The median and the range of a duration that was measured on Mesos, in ms.
 #[derive(Clone, Copy)]
 struct Mesos {
     median: f64,
@@ -67,8 +67,9 @@ const fn mesos(median: f64, low: f64, high: f64) -> Option<Mesos> {
     })
 }
 
-/// Mesos 1.12.0, three masters, replicated log, ZooKeeper with its default session of 10 s:
-/// median and range, in ms after the kill. Its first offer was not measured.
+/// The recovery times of Mesos 1.12.0, in ms after the kill: median and range. It had three
+/// masters, the replicated log, and ZooKeeper with the default session timeout of 10 s. The time
+/// until its first offer was not measured.
 const MESOS_MS: [(&str, Option<Mesos>); 4] = [
     ("new leader", mesos(9_500.0, 8_500.0, 10_500.0)),
     ("agents back", mesos(10_100.0, 8_800.0, 10_900.0)),
@@ -76,7 +77,8 @@ const MESOS_MS: [(&str, Option<Mesos>); 4] = [
     ("first offer", None),
 ];
 
-/// Measures and writes `failover.md`, or `failover-stop.md` and the like.
+/// Measures and writes `failover.md`. Other values of `--how` add a suffix, as in
+/// `failover-stop.md`.
 ///
 /// # Errors
 /// If the cluster does not recover, or a task was lost.

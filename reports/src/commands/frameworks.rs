@@ -11,13 +11,13 @@ use tepui_render::{Cell, Table};
 use tepui_testkit::cluster::{Cluster, Plan};
 use tepui_testkit::node::Running;
 
-/// What is measured, and how often.
+/// The flags of the `frameworks` report.
 #[derive(Args, Debug)]
 pub struct Options {
     /// How many drivers are submitted. The leader is killed once per driver.
     #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u32).range(1..))]
     runs: u32,
-    /// Spark's home directory. `.ci/tools` installs the default.
+    /// Spark's home directory. The default is where `.ci/tools` installs Spark.
     #[arg(long, default_value = SPARK_HOME)]
     spark: PathBuf,
     /// The `libmesos.so` to measure [default: the one of this checkout, built for release].
@@ -29,14 +29,16 @@ pub(crate) const SPARK_HOME: &str = "target/tools/spark/home";
 const SETTINGS: &str = "runtime/tests/processes/frameworks/spark/conf";
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A driver that holds its executor until its own file is removed. Spark passes it no input.
+/// A Spark driver script that keeps its executor running until the script file is deleted. The file
+/// is the stop signal because Spark does not pass standard input to the script.
 const JOB: &str = "import os, time, pyspark
 with pyspark.SparkContext():
     while os.path.exists(__file__):
         time.sleep(0.05)
 ";
 
-/// What bash runs before `spark-class`, which is the executor's first process.
+/// A line that logs when the executor starts. Bash runs it before `spark-class`, which is the
+/// executor's first process.
 const STAMP: &str = "echo \"[$((${EPOCHREALTIME/[.,]} / 1000))ms] executor\" >>\"$STAMP_FILE\"\n";
 
 /// The durations that each run measures, in the order of the table.
@@ -110,7 +112,8 @@ fn library(options: &Options) -> Result<PathBuf, Error> {
     at(library.display(), library.canonicalize())
 }
 
-/// `spark-submit` of [`JOB`], with all times in `spark.log` and `jvm.log` of the directory.
+/// Builds the `spark-submit` command for [`JOB`]. The command logs all timestamps to `spark.log`
+/// and `jvm.log` in the directory `to`.
 fn submit(
     options: &Options,
     library: &Path,
@@ -134,7 +137,7 @@ fn submit(
     Ok(command)
 }
 
-/// One run, with a figure for each of [`ROWS`].
+/// Runs Spark once, and returns a duration for each entry of [`ROWS`].
 async fn measure(
     cluster: &mut Cluster,
     mut submit: Command,
@@ -173,7 +176,7 @@ async fn measure(
     Ok([executor - submitted, load, offer, launch, added, failover])
 }
 
-/// Kills the leader, and starts it again. Returns the ms until the framework has subscribed.
+/// Kills and restarts the leader. Returns the time until the framework has subscribed again, in ms.
 async fn failover(cluster: &mut Cluster) -> Result<f64, Error> {
     let (old_leader, _) = cluster.wait_for_leader(TIMEOUT).await.map_err(Error)?;
     let killed = cluster.kill(old_leader)?;

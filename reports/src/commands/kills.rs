@@ -15,22 +15,23 @@ use tepui_testkit::containers::{self, Outcome};
 /// What to run.
 #[derive(Args, Debug)]
 pub struct Options {
-    /// How many containers.
+    /// How many containers to run in total.
     #[arg(long, default_value_t = 10_000)]
     containers: usize,
-    /// How many run at the same time.
+    /// How many containers run at the same time.
     #[arg(long, default_value_t = 48)]
     at_once: usize,
-    /// The seed of all containers and kills; by default a random seed is chosen and printed.
+    /// The seed that determines the containers and the kills; by default a random seed is chosen
+    /// and printed.
     #[arg(long)]
     seed: Option<u64>,
 }
 
-/// Runs the containers and writes `kills.md`. It runs in its own namespaces, so that no process
-/// remains after it.
+/// Runs the containers and writes `kills.md`. The test runs in its own namespaces, so that it
+/// leaves no process behind.
 ///
 /// # Errors
-/// If a task was lost, or something is left.
+/// If a task was lost, or something has leaked.
 pub fn run(options: &Options, setup: &Setup) -> Result<ExitCode, Error> {
     match contain()? {
         Contained::Over(code) => return Ok(code),

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use tepui_render::Table;
 
-/// How to measure.
+/// The flags of the `launch` report.
 #[derive(Args, Debug)]
 pub struct Options {
     /// The directory of the driver `launch_bench.py`, with which Mesos was measured [default:
@@ -22,7 +22,7 @@ pub struct Options {
     /// The Python interpreter for the driver and for the shared executor.
     #[arg(long, default_value = "python3")]
     python: String,
-    /// How often each test is run; the report contains the medians.
+    /// How many times each test is run; the report contains the medians.
     #[arg(long, default_value_t = 3)]
     runs: usize,
     /// The cluster's port.
@@ -43,7 +43,8 @@ impl Options {
 enum Driver {
     /// The script with which Mesos was measured.
     Script,
-    /// `tepui measure launch`. It is used where the script would be slower than the cluster.
+    /// `tepui measure launch`. It is used in trials where the script, not the cluster, would be the
+    /// bottleneck.
     Own,
 }
 
@@ -168,8 +169,8 @@ struct Cluster(Child);
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        // The cluster may have exited already. It stops its nodes on SIGTERM, but cannot do so if
-        // it is killed.
+        // Send SIGTERM, not SIGKILL, so that the cluster process can stop its nodes. Errors are
+        // ignored, because it may have exited already.
         let pid = self.0.id().to_string();
         let _ = Command::new("kill").args(["-TERM", &pid]).status();
         let _ = self.0.wait();

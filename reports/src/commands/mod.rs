@@ -39,7 +39,8 @@ const NO_TASKS: &str = "none: no task runs";
 const MESOS_ISOLATION: &str = "Mesos 1.12.0: its default, posix/cpu and posix/mem, which enforces \
     no limits and creates no namespaces.";
 
-/// A paragraph for both `launch` and `containers`, whose launch times differ.
+/// A paragraph that appears in both the `launch` and the `containers` report, and explains why
+/// their launch times differ.
 const LAUNCH_OR_CONTAINERS: &str = "The reports `launch` and `containers` have different figures \
     for starting tasks, because they use different drivers. `launch` repeats the tests that Mesos \
     was measured with: a Python scheduler, tasks of mem:1, and a few runs, so its time for one \
@@ -57,7 +58,7 @@ impl<E: std::error::Error> From<E> for Error {
     }
 }
 
-/// Adds to an error message where the error occurred, such as the name of a file.
+/// Adds the location of an error, such as a file name, to its message.
 pub(crate) fn at<T, E: Display>(place: impl Display, result: Result<T, E>) -> Result<T, Error> {
     result.map_err(|error| Error(format!("{place}: {error}")))
 }

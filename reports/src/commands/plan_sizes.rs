@@ -11,7 +11,7 @@ use std::time::Duration;
 use tepui_core::rng::SplitMix64;
 use tepui_render::{Cell, Table};
 
-/// How much is measured.
+/// The flags of the `plan-sizes` report.
 #[derive(Args, Debug)]
 pub struct Options {
     /// The number of hosts in each cluster. A cluster has ten tasks per host.
@@ -82,7 +82,8 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     report.write(setup, "plan-sizes")
 }
 
-/// The CPU seconds, the peak memory in MB, and the first line of the answer.
+/// Runs one command. Returns its CPU time in seconds, its peak memory in MB, and the first line of
+/// its output.
 fn measure(
     program: &Path,
     directory: &Path,
@@ -106,7 +107,7 @@ fn measure(
             None => std::thread::sleep(Duration::from_millis(5)),
         }
     };
-    // Exit code 2 is a valid result too: something does not fit.
+    // Exit code 2 is a valid result too: it means that some tasks do not fit.
     if !matches!(status.code(), Some(0 | 2)) {
         return Err(Error(status.to_string()));
     }

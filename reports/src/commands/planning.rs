@@ -15,23 +15,24 @@ use tepui_plan::place::Placer;
 use tepui_plan::replay::replay;
 use tepui_render::{Cell, Plot, Shape, Table};
 
-/// Where the trace is, and how often each thing is measured.
+/// The flags of the `planning` report.
 #[derive(Args, Debug)]
 pub struct Options {
     /// The directory with openb's machines, tasks and arrival order [default:
     /// `$TEPUI_SHARED/traces/openb`].
     #[arg(long)]
     trace: Option<PathBuf>,
-    /// How often each value is measured; the report contains the medians.
+    /// How many times each value is measured; the report contains the medians.
     #[arg(long, default_value_t = 9)]
     repeats: usize,
 }
 
-/// A lower bound for the reference implementation's time. It is interpreted, and caches scores by
-/// shape.
+/// A lower bound for the time that the reference implementation needs to replay the trace. That
+/// implementation is interpreted, and caches scores by task shape.
 const REFERENCE_REPLAY_MS: f64 = 300.0;
 
-/// Tasks are added up to this load before they are moved to fewer machines, in percent of all GPUs.
+/// The load, in percent of all GPUs, to which the cluster is filled before its tasks are compacted
+/// onto fewer machines.
 const COMPACTED_LOAD: u32 = 60;
 
 /// A trace, with the order in which its tasks arrive.
@@ -46,7 +47,8 @@ fn load(directory: &Path, nodes: &str) -> Result<Trace, Error> {
     let tasks = directory.join("openb_pod_list_default.csv");
     let workload = at("openb", read(&machines, &tasks, &Mapping::default()))?;
     let path = directory.join("orders/default_seed42.json");
-    // The stored order contains only machines with GPUs.
+    // The stored order lists only machines with GPUs, so for any other machine list only its task
+    // arrivals are used.
     let order = match nodes {
         "gpu" => read_order(&path, &workload),
         _ => read_arrivals(&path, &workload),
@@ -200,7 +202,7 @@ fn compaction(options: &Options, trace: &Trace) -> Figure {
     }
 }
 
-/// Adds a paragraph about how many computations of scores the caches save.
+/// Adds a paragraph about how many score computations the caches avoid.
 fn scores(trace: &Trace, report: &mut Report) {
     let Trace {
         workload,

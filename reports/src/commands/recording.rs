@@ -7,7 +7,8 @@ use clap::Args;
 use serde::Deserialize;
 use tepui_render::Table;
 
-/// The recorder's work, and the state machine to compare it with.
+/// The parts of the CPU profile: the recorder's work and, for comparison, the master's state
+/// machine.
 const PARTS: profile::Parts = &[
     ("Tap::begin_segment", "recorder: copying the state"),
     (
@@ -36,12 +37,12 @@ pub struct Options {
     /// The master's --recording_size.
     #[arg(long, default_value = "512MB")]
     size: String,
-    /// Also show where the time goes, in one more run with the default size.
+    /// Also profile the master, in an additional run with the default recording size.
     #[arg(long)]
     perf: bool,
 }
 
-/// From the output of `tepui measure tasks`.
+/// The fields of the output of `tepui measure tasks` that this report uses.
 #[derive(Deserialize)]
 struct Measured {
     seconds: f64,
@@ -79,7 +80,8 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     };
     let mut pairs = Vec::new();
     for pair in 0..options.pairs {
-        // The order alternates, so that a host that gets slower or faster favours neither.
+        // Alternate the order of the two runs, so that a host that gets slower or faster over time
+        // does not bias the comparison.
         if pair % 2 == 0 {
             let off = measure("off")?;
             pairs.push((off, measure(&options.size)?));

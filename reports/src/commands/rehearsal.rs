@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use std::time::Instant;
 use tepui_render::{Cell, Table};
 
-/// How much is measured.
+/// The flags of the `rehearsal` report.
 #[derive(Args, Debug)]
 pub struct Options {
     /// How many runs each rehearsal has on the small cluster.
@@ -24,10 +24,12 @@ const APPS_PER_AGENT: usize = 10;
 const INSTANCES: usize = 20;
 const RACK_AGENTS: usize = 5;
 
-/// The first result on a large cluster is from this many runs.
+/// The number of runs in each rehearsal of the large cluster. It is enough to measure the time
+/// until the first result.
 const FIRST_RUNS: u32 = 2;
 
-/// The exit code when there are fewer runs than hosts that can be lost.
+/// The exit code of `tepui rehearse` for an inconclusive result: there were too few runs to try the
+/// loss of every host.
 const CANNOT_TELL: i32 = 7;
 
 const CHANGES: [(&str, [&str; 2]); 4] = [
@@ -81,7 +83,7 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     report.write(setup, "rehearsal")
 }
 
-/// The seconds until the first line of output, and until the end.
+/// Runs a rehearsal. Returns the seconds until its first line of output, and until it exits.
 fn measure(
     program: &Path,
     snapshot: &Path,
@@ -107,7 +109,8 @@ fn measure(
     }
 }
 
-/// A cluster whose agents have 16 CPUs, as `tepui rehearse --save` of 0.2.0 wrote it.
+/// Generates a snapshot of a cluster whose agents have 16 CPUs, in the format that `tepui rehearse
+/// --save` wrote in 0.2.0.
 fn snapshot(agents: usize) -> Value {
     let amounts = |cpus: usize| json!({ "cpus": cpus, "mem": cpus * 1024 });
     let agent = |number: usize| {

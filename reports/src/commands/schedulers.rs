@@ -1,4 +1,4 @@
-//! Measures the schedulers of services and of jobs on real processes.
+//! Measures the service scheduler and the job scheduler on real processes.
 
 use super::{Error, Figures, at, real_isolation};
 use crate::{Report, Setup};
@@ -26,7 +26,7 @@ struct Part {
     size: u32,
     seconds: u32,
     text: String,
-    /// The name of a duration in the output, and its description.
+    /// For each table row, the name of a duration in the output, and its description.
     rows: &'static [(&'static str, &'static str)],
 }
 
@@ -162,7 +162,7 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
             report.text(format!("This part did not finish. It failed while {why}."));
             failures.push(format!("{}: {why}", part.name));
         }
-        // Write after each part, so that an interruption loses only the current one.
+        // Write the report after each part, so that an interruption loses only the current part.
         report.write(setup, "schedulers")?;
     }
     if failures.is_empty() {

@@ -11,10 +11,10 @@ use std::time::Instant;
 use tepui_render::Table;
 use tepui_testkit::ports::free_ports;
 
-/// How to measure.
+/// The flags of the `security` report.
 #[derive(Args, Debug)]
 pub struct Options {
-    /// How many pairs of runs, and how many hosts join.
+    /// How many pairs of runs (one insecure, one secure) to measure, and how many host joins.
     #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u8).range(1..=50))]
     pairs: u8,
 }
@@ -104,7 +104,7 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     report.write(setup, "security")
 }
 
-/// The outputs of an insecure run and of a secure one.
+/// Runs `tepui measure` without and with `--secure`, and returns the two outputs in that order.
 fn pair(setup: &Setup, arguments: &str, number: u8) -> Result<[Value; 2], Error> {
     eprintln!("{arguments}: pair {}", number + 1);
     let mut outputs = [Value::Null, Value::Null];

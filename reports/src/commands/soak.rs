@@ -24,7 +24,7 @@ pub struct Options {
     /// The seed of all faults; by default a random seed is chosen and printed.
     #[arg(long)]
     seed: Option<u64>,
-    /// The number of the first round, to repeat a round that failed.
+    /// The number of the first round. Use it to repeat a round that failed.
     #[arg(long, default_value_t = 0)]
     round: u64,
     /// How many masters run.
@@ -33,13 +33,13 @@ pub struct Options {
     /// How many agents run.
     #[arg(long, default_value_t = 3)]
     agents: usize,
-    /// Tasks that run from the first to the last round.
+    /// How many long-lived tasks run from the first round to the last.
     #[arg(long, default_value_t = 20)]
     tasks: usize,
-    /// Operators that write to the registry all the time.
+    /// How many operators write to the registry continuously.
     #[arg(long, default_value_t = 4)]
     writers: usize,
-    /// Only faults of this kind, such as `leader cut off`, each alone; several may be given.
+    /// Inject only faults of this kind, such as `leader cut off`, one at a time. May be repeated.
     #[arg(long, value_name = "KIND", value_parser = kind)]
     only: Vec<String>,
     /// Run a secure cluster, whose certificates last only SECONDS, so that they expire during
@@ -316,7 +316,7 @@ fn tasks(recovery: &Recovery) -> Option<f64> {
     recovery.tasks_ms
 }
 
-/// How long one part of the recovery took after each of these faults, in seconds, sorted.
+/// For each fault in `seen`, how long the recovery phase `part` took, in seconds. Sorted.
 fn seconds(seen: &[&Seen], part: fn(&Recovery) -> Option<f64>) -> Vec<f64> {
     let mut times: Vec<f64> = seen
         .iter()

@@ -9,10 +9,10 @@ use std::process::Command;
 use tepui_benches::sim_speed::{LOG_ONLY, PEERS, WHOLE_CLUSTER};
 use tepui_render::Table;
 
-/// Whether to measure.
+/// The flags of the `speed` report.
 #[derive(Args, Debug)]
 pub struct Options {
-    /// Only draw what `cargo bench --bench sim_speed` measured before.
+    /// Do not measure; only plot the results of the last `cargo bench --bench sim_speed`.
     #[arg(long)]
     no_measure: bool,
     /// Measure with few samples. The results are not exact enough to publish.
@@ -69,7 +69,7 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     report.write(setup, "speed")
 }
 
-/// How often each scenario is run.
+/// How many times each scenario is run.
 const RUNS: usize = 9;
 
 fn write_scenario(name: &str, scenario: &str) -> Result<String, Error> {
@@ -80,7 +80,8 @@ fn write_scenario(name: &str, scenario: &str) -> Result<String, Error> {
     Ok(file.display().to_string())
 }
 
-/// The events of a run of the binary, and the median of its CPU time in seconds.
+/// Runs the scenario `runs` times. Returns the number of events in one run, and the median CPU time
+/// in seconds.
 fn measure(setup: &Setup, name: &str, scenario: &str, runs: usize) -> Result<(u64, f64), Error> {
     let mut command = Command::new(setup.tepui()?);
     command.args(["sim", "run", "--json", &write_scenario(name, scenario)?]);

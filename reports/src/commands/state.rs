@@ -16,10 +16,10 @@ pub struct Options {
     /// The total number of tasks on all agents.
     #[arg(long, default_value_t = 100_000)]
     tasks: u32,
-    /// Schedulers that are subscribed.
+    /// How many schedulers are subscribed.
     #[arg(long, default_value_t = 500)]
     schedulers: u32,
-    /// How often the state is read.
+    /// How many times the state is read.
     #[arg(long, default_value_t = 30)]
     reads: u32,
 }
@@ -47,11 +47,11 @@ struct Pages {
     calls_during_pages: Figures,
 }
 
-/// Mesos 1.12.0 on this kind of machine, with 1,000 tasks.
+/// Results of Mesos 1.12.0 with 1,000 tasks, measured on the same kind of machine as Tepui.
 const MESOS_TASKS: u32 = 1_000;
 const MESOS_STATE_BYTES: u64 = 720_049;
 const MESOS_STATE_P50_MS: f64 = 11.8;
-/// The memory of Mesos' master per task: these tasks made it grow from 5.9 MB to 19.5 MB.
+/// The memory that the Mesos master uses per task: it grew from 5.9 MB to 19.5 MB with 1,000 tasks.
 const MESOS_BYTES_PER_TASK: u64 = (19_500_000 - 5_900_000) / 1_000;
 
 fn flags(options: &Options) -> Vec<String> {

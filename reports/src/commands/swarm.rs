@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use tepui_render::Table;
 
-/// All scenarios whose faults are drawn at random: of the cluster, and of the schedulers.
+/// All scenarios with random faults, both for the cluster and for the schedulers.
 const SWARMS: [&str; 9] = [
     "scenarios/swarm/random_faults_3.yaml",
     "scenarios/swarm/random_faults_5.yaml",
@@ -30,7 +30,7 @@ pub struct Options {
     /// Scenario files.
     #[arg(default_values = SWARMS)]
     files: Vec<PathBuf>,
-    /// Seeds for each file.
+    /// How many seeds to run for each file.
     #[arg(long, default_value_t = 2_000)]
     seeds: u64,
     /// The first seed. Choose one that was never run, to look for new bugs.

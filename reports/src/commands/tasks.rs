@@ -125,7 +125,7 @@ fn costs(measured: &Measured, report: &mut Report) {
     ));
 }
 
-/// How many tasks are launched per second, plotted against the number of tasks that run already.
+/// Plots the tasks launched per second against the number of tasks that are already running.
 fn rates(progress: &[Point], report: &mut Report) {
     let rate = |pair: &[Point]| {
         let tasks = f64::from(pair[1].tasks - pair[0].tasks);

@@ -26,8 +26,8 @@ const TIMINGS: [&str; 3] = ["failover", "re-registration", "launch"];
 /// The simulator counts as accurate if its median is within this percentage of the real median.
 const TOLERANCE_PERCENT: f64 = 25.0;
 
-/// The scenarios run side by side, because they mostly wait. Each starts this long after the
-/// previous one, so that their starts, faults and jobs do not coincide.
+/// The delay between the starts of two scenarios. They run concurrently, because they mostly wait.
+/// Staggering them keeps their startups, faults and jobs from coinciding.
 const APART: Duration = Duration::from_millis(1_170);
 
 /// Why simulated and real timings differ. The simulator's times are the defaults of its
@@ -56,7 +56,7 @@ const REASONS: [&str; 4] = [
      1,800 ms on both sides, so these medians vary between runs too.",
 ];
 
-/// How many runs are made.
+/// The flags of the `timings` report.
 #[derive(Args, Debug)]
 pub struct Options {
     /// Each scenario runs with the seeds from 1 to this. A seed takes about 50 s.
@@ -149,7 +149,8 @@ fn measure(name: &str, seed: u64, tepui: &Path) -> Result<Value, Error> {
     at(words, serde_json::from_slice(&output.stdout))
 }
 
-/// The samples of a timing in all runs of one side, shortest first.
+/// The samples of one timing from all runs, shortest first. `side` selects the simulated or the
+/// real runs.
 fn samples(runs: &[Value], side: &str, timing: &str) -> Vec<f64> {
     let lists = runs
         .iter()

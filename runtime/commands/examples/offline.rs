@@ -1,6 +1,6 @@
-//! Runs the commands against a made-up cluster, without a network:
-//! `cargo run -p tepui-commands --example offline -- tasks --state failed`. The variable
-//! `TEPUI_SAMPLE` chooses another cluster than `small`.
+//! Runs the commands against a sample cluster, without a network: `cargo run -p tepui-commands
+//! --example offline -- tasks --state failed`. The variable `TEPUI_SAMPLE` selects the sample
+//! cluster, which is `small` by default.
 
 #[path = "../tests/commands/world.rs"]
 #[allow(dead_code, reason = "most of it is for tests")]

@@ -12,14 +12,16 @@ const HEAD_START: Duration = Duration::from_millis(100);
 /// How long [`ordered`] waits for any master.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Returns the masters, starting with one that has just responded. The probe is read-only, so it
-/// can go to all masters, while the request that follows may not be safe to repeat.
+/// Probes the masters, and returns them reordered so that one that has just responded comes first.
+/// The probe is read-only and can safely go to all masters, unlike the caller's real request, which
+/// may not be safe to repeat.
 ///
 /// # Errors
 /// If there are several masters and none responds within `timeout`. The message lists them.
 pub(crate) async fn probed(masters: &Masters, timeout: Duration) -> Result<Masters, String> {
     let mut addresses = masters.addresses().to_vec();
-    // A ZooKeeper URL counts as one address.
+    // With a single address there is nothing to choose from. This includes a ZooKeeper URL, which
+    // counts as one address.
     if addresses.len() < 2 {
         return Ok(masters.clone());
     }

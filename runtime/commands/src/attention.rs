@@ -17,7 +17,8 @@ use tepui_page::text::ended;
 use tepui_page::view::{AgentRow, Overview, TaskRow};
 
 /// Adds the problems and notes of apps, jobs and failed tasks to an overview. Each scheduler must
-/// respond within `timeout`. An app can then have two problems: see [`tepui_page::faults::merge`].
+/// respond within `timeout`. The master and a scheduler may both report the same app;
+/// [`tepui_page::faults::merge`] removes such duplicates.
 pub fn complete(
     session: &mut Session<'_, '_>,
     view: &mut Overview,
@@ -114,8 +115,8 @@ pub fn of_agents(session: &mut Session<'_, '_>) -> Vec<String> {
         .iter()
         .filter(|fault| fault.page.starts_with("/ui/agents"));
     let mut sentences: Vec<String> = faults.map(|fault| ended(&fault.text)).collect();
-    // While other agents are in use, agents missing from the whitelist are not reported as a
-    // problem.
+    // Query the agents that are missing from the whitelist separately, because they are not
+    // reported as a problem while other agents are in use.
     let unlisted = first::<AgentRow>(session, "agents", &ListRequest::first("state:unlisted", 1));
     if let Ok((_, count @ 1..)) = unlisted {
         sentences.push(format!(

@@ -11,7 +11,7 @@ use tepui_page::time::Moment;
 /// The minimum time between two queries, since a busy cluster changes constantly.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Moves to the first line and clears the terminal.
+/// The escape sequence that moves the cursor to the top left and clears the terminal.
 pub const CLEAR: &str = "\x1b[H\x1b[2J";
 
 /// The stream of changes. It is opened lazily, and reopened when it breaks.
@@ -23,11 +23,11 @@ pub struct Changes {
     pub at: Option<String>,
     /// The time at which waiting fails with [`code::TIMEOUT`].
     deadline: Option<Moment>,
-    /// Whether the warning that no master responds was printed.
+    /// Whether the warning that no master is responding has already been printed.
     has_complained: bool,
 }
 
-/// The moment after `timeout`.
+/// Returns `now` plus `timeout`.
 pub fn after(now: Moment, timeout: Duration) -> Moment {
     Moment(now.0.saturating_add(timeout.as_millis() as u64))
 }

@@ -15,7 +15,8 @@ use std::time::Duration;
 use tepui_page::faults::notes::NOTES;
 use tepui_page::faults::{Fault, Severity, meanings, merge};
 
-/// How long the check waits for the list of a scheduler. Monitoring tools often wait for 10 s.
+/// How long the check waits for a scheduler's list of apps or jobs. It is short because monitoring
+/// tools often time out after 10 s.
 const SCHEDULER_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Flags of `tepui check`.

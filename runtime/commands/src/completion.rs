@@ -113,7 +113,8 @@ fn split(line: &str) -> Vec<String> {
     words
 }
 
-/// Marks an argument that takes names from the cluster.
+/// If an argument takes names from the cluster, adds the placeholder candidate for them (see
+/// [`MARK`]).
 fn marked(arg: Arg) -> Arg {
     let kind = arg
         .get_value_names()
@@ -141,7 +142,7 @@ fn all_marked(command: Command) -> Command {
     })
 }
 
-/// The value of a flag among the words.
+/// Returns the value of the flag `name` in a command line.
 fn flag(words: &[String], name: &str) -> Option<String> {
     let at = words.iter().position(|word| word.starts_with(name))?;
     match words[at].strip_prefix(name)?.strip_prefix('=') {

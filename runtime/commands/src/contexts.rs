@@ -1,4 +1,5 @@
-//! Which cluster a command talks to, and the file that names clusters.
+//! Selects the cluster that a command connects to, and manages the file of named clusters
+//! (contexts).
 
 use crate::credentials::{self, PROBE_TIMEOUT};
 use crate::daily::settings;
@@ -93,8 +94,9 @@ impl Reach {
         Ok(true)
     }
 
-    /// Makes this process use the token for `server`, the `HOST:PORT` of a scheduler, if there is
-    /// one. The masters only issue tickets.
+    /// Makes this process use the user's token, if there is one, for the cluster that `server`
+    /// belongs to. `server` is the `HOST:PORT` of a scheduler. The masters are contacted only to
+    /// obtain tickets for it.
     ///
     /// # Errors
     /// If the token is invalid, or the context is unknown.
@@ -109,7 +111,8 @@ impl Reach {
         }
     }
 
-    /// Finds the masters and the token for them, as the daily commands do.
+    /// Finds the masters and the token for them, in the same way as operator commands such as
+    /// `tepui status`.
     ///
     /// # Errors
     /// If the address or the token is invalid, or the context is unknown or protected.
@@ -135,7 +138,7 @@ pub struct Target {
     pub masters: String,
     /// The context's name, if one is used.
     pub name: Option<String>,
-    /// Whether its name must be typed before anything is changed.
+    /// Whether the context is protected, so that the user must type its name before every change.
     pub is_protected: bool,
     /// Whether the context was selected explicitly with `--context`.
     pub is_named: bool,
@@ -162,7 +165,7 @@ pub struct Contexts {
 }
 
 impl Contexts {
-    /// Reads the file. Without one, there are no contexts.
+    /// Reads `contexts.toml`. A missing file means that there are no contexts.
     pub fn read(settings: Option<&Path>) -> Result<Contexts, Failure> {
         let Some(path) = settings.map(|directory| directory.join(FILE)) else {
             return Ok(Contexts::default());
@@ -177,7 +180,7 @@ impl Contexts {
         toml::from_str(&text).map_err(|error| wrong(&path, &error))
     }
 
-    /// Replaces the file.
+    /// Writes `contexts.toml`, replacing the existing file.
     pub fn write(&self, settings: Option<&Path>) -> Result<PathBuf, Failure> {
         let Some(directory) = settings else {
             return Err(Failure::usage(
@@ -202,7 +205,8 @@ pub fn target(to: &To, around: &Environment<'_>) -> Result<Target, Failure> {
     target_within(to, around, PROBE_TIMEOUT)
 }
 
-/// Like [`target`], but uses no stored token unless the cluster responds within `timeout`.
+/// Like [`target`], but with a custom `timeout` for probing the cluster to find which stored token
+/// belongs to it.
 pub fn target_within(
     to: &To,
     around: &Environment<'_>,

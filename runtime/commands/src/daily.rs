@@ -25,7 +25,7 @@ use tokio::time::Instant;
 /// The timeout for the start of a streaming response.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// At most this many bytes of keys are read at once. A pasted text can be longer.
+/// The maximum number of bytes read from the terminal at once. Pasted text may need several reads.
 const KEYS_MAX: usize = 1024;
 
 /// The byte that Ctrl-C sends.
@@ -34,12 +34,12 @@ const INTERRUPT: u8 = 3;
 /// Runs a command. `program` describes all commands, for completion and manual pages.
 ///
 /// # Errors
-/// When the host refuses threads or files.
+/// If the operating system fails to create threads or open files.
 pub fn run(command: &Command, program: fn() -> clap::Command) -> Result<ExitCode, Failure> {
     within(program, &mut |around| crate::run(command, around)).map(ExitCode::from)
 }
 
-/// Requests a path of the leader, and returns the body.
+/// Sends a GET request for a path to the leader, and returns the body.
 pub type Get<'a> = &'a mut dyn FnMut(&str) -> Result<Vec<u8>, Failure>;
 
 /// Lets `work` read the cluster that `to` selects, with the same context and token as other
@@ -126,8 +126,8 @@ impl World for Outside {
         let start = request.timeout.unwrap_or(START_TIMEOUT);
         let probed = self.runtime.block_on(answering::probed(&masters, start));
         let masters = probed.map_err(Unreachable)?;
-        // Do not cache a file's masters, because the file can change while a command follows
-        // events.
+        // Do not cache masters that were read from a file, because the file can change while a
+        // command follows events.
         if !text.starts_with("file://") {
             self.latest = Some((text.to_owned(), masters.clone()));
         }
@@ -220,7 +220,7 @@ impl World for Outside {
     }
 }
 
-/// The body of an answer, which is read as it arrives.
+/// A response body that is read as it arrives.
 struct Body {
     runtime: Rc<Runtime>,
     incoming: Incoming,

@@ -15,7 +15,7 @@ use tepui_page::model::{Event, EventKind};
 use tepui_page::query::{LIMIT_MAX, natural};
 use tepui_page::time::{DAY, Moment, clock_millis};
 
-/// How many events are shown, unless the user asks for another number or for a time.
+/// The number of events shown, unless `--limit` or `--since` is given.
 const SHOWN: usize = 50;
 
 /// Flags of `tepui events`.
@@ -54,8 +54,9 @@ struct Written {
     read: Option<String>,
 }
 
-/// Returns the `--before` bound. A time of day in the future normally means yesterday. If `--since`
-/// is today, it means later today instead, so there is no bound yet.
+/// Returns the `--before` bound. A time of day that is still in the future normally means
+/// yesterday. But if `--since` is today, it means later today, so no event exceeds it and this
+/// returns `None`.
 fn end(flags: &Flags, now: Moment) -> Option<&String> {
     let clock = now.0 % DAY;
     let is_past = |text: &Option<String>| {

@@ -78,7 +78,8 @@ pub(super) fn variable(text: &str) -> Result<(String, String), String> {
 /// How long to wait at exit for the last messages to reach the master.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The variable that sets the size at which agents rotate output. Zero disables that.
+/// The environment variable that sets the size at which agents rotate a task's output. Zero
+/// disables rotation.
 const ROTATION: &str = "TEPUI_OUTPUT_FILE_SIZE";
 
 /// The maximum number of notices queued for display.
@@ -147,14 +148,16 @@ impl Flags {
         let mut command = CommandInfo::shell(line);
         command.shell = self.command.is_some();
         command.environment = self.env.clone();
-        // The output is the command's result, so none of it may be deleted before it was read.
+        // Disable output rotation unless the user configured it. The output is the command's
+        // result, so none of it may be deleted before it is read.
         if self.env.iter().all(|(name, _)| name != ROTATION) {
             command
                 .environment
                 .push((ROTATION.to_owned(), String::from("0")));
         }
-        // Secure clusters are usually set up with `tepui init` as root, and their agents refuse to
-        // run tasks as root.
+        // Secure clusters are usually set up as root with `tepui init`, but their agents refuse to
+        // run tasks as root. If root runs this command without --user, let such agents use an
+        // unprivileged user instead.
         let is_own_user = self.user.is_none() && self.container.docker_image.is_none();
         if is_own_user && tepui_http::secure::is_on() && nix::unistd::geteuid().is_root() {
             let instead = (CommandInfo::USER_INSTEAD_OF_ROOT.into(), "nobody".into());
@@ -182,7 +185,8 @@ impl Flags {
         let info = FrameworkInfo {
             id: None,
             user: self.user()?,
-            // The name distinguishes commands that run at the same time.
+            // Use the task's name as the framework's name, to distinguish commands that run at the
+            // same time.
             name: match self.name.as_str() {
                 "execute" => String::from("tepui-execute"),
                 name => name.to_owned(),
@@ -239,7 +243,7 @@ async fn serve(
     loop {
         tokio::select! {
             _ = &mut running => break,
-            // As in a shell, a command ends if its output is not read any more.
+            // As in a shell pipeline, stop the command if its output is no longer being read.
             () = unwritable.notified(), if !output_failed => {
                 output_failed = true;
                 report("the output cannot be written: killing the task");
@@ -263,11 +267,12 @@ async fn serve(
     let (_, mut ports) = node_loop.into_parts();
     leave(&mut ports).await;
     let exit = ports.exit.take();
-    // No more notices are sent. [`Showing`] reads the rest of the tasks' output, and returns.
+    // Dropping the ports closes the channel of notices. [`Showing`] then reads the rest of the
+    // tasks' output, and returns.
     drop(ports);
     let shown = tokio::select! {
         shown = showing => shown.unwrap_or_else(|panic| Err(Failure::run(panic.to_string()))),
-        // The rest may be long, or read slowly, so allow Ctrl-C here too.
+        // The remaining output may be long, or consumed slowly, so handle Ctrl-C here too.
         _ = signals.next() => return Ok(ExitCode::from(INTERRUPTED)),
     };
     if interrupted {
@@ -307,16 +312,17 @@ fn exit_code(
     Ok(ExitCode::from(exit.code))
 }
 
-/// Statistics may follow the first line. They are in the task's status.
+/// Returns the first line of a status message. Any statistics that follow are omitted, but remain
+/// available in the task's status.
 fn first_line(message: &str) -> std::borrow::Cow<'_, str> {
     plain(message.lines().next().unwrap_or_default())
 }
 
-/// The exit status that shells report for a command that Ctrl-C ended.
+/// The exit status that shells report for a command interrupted by Ctrl-C.
 const INTERRUPTED: u8 = 130;
 
-/// The tasks whose output is being shown. For each there is a sender, which informs the reader of
-/// the output that the task has ended, and a handle to wait for that reader.
+/// The tasks whose output is being shown. Each has a sender that notifies its output reader when
+/// the task finishes, and a handle for waiting on that reader.
 type Following = BTreeMap<TaskId, (watch::Sender<bool>, JoinHandle<Result<(), Failure>>)>;
 
 fn show_output(following: &mut Following, source: Option<Source>) {
@@ -417,10 +423,10 @@ impl Showing {
     }
 }
 
-/// Waits until the rest of all output was shown.
+/// Waits until the remaining output of all tasks has been shown.
 ///
 /// # Errors
-/// When some of it is lost.
+/// If some of the output is lost.
 async fn end_output(following: Following) -> Result<(), Failure> {
     let mut all = Ok(());
     for (over, task) in following.into_values() {

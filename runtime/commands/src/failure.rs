@@ -4,7 +4,7 @@ use crate::world::Unreachable;
 use std::fmt::Display;
 use std::io::{self, ErrorKind};
 
-/// The exit codes of all commands, except those that say otherwise.
+/// The exit codes of all commands, unless a command documents its own.
 pub mod code {
     pub const DONE: u8 = 0;
     /// The command failed, or the condition that it waits for can no longer be met.
@@ -21,9 +21,10 @@ pub mod code {
     pub const REVERTED: u8 = 6;
     /// `--timeout` has passed.
     pub const TIMEOUT: u8 = 124;
-    /// Ctrl-C: 128 and the number of SIGINT, as in shells.
+    /// Interrupted by Ctrl-C. As in shells, the code is 128 plus the number of SIGINT.
     pub const INTERRUPTED: u8 = 130;
-    /// The reader of the output closed it: 128 and the number of SIGPIPE, as in shells.
+    /// The output pipe was closed by its reader. As in shells, the code is 128 plus the number of
+    /// SIGPIPE.
     pub const UNREAD: u8 = 141;
 }
 
@@ -70,7 +71,7 @@ impl Failure {
 }
 
 impl From<io::Error> for Failure {
-    /// An error of writing the output.
+    /// Converts an error from writing the output.
     fn from(error: io::Error) -> Failure {
         match error.kind() {
             ErrorKind::BrokenPipe => Failure::new(code::UNREAD, ""),

@@ -18,10 +18,10 @@ use tepui_page::Entry;
 use tepui_page::model::Family;
 use tepui_page::view::TaskRow;
 
-/// The longest part of a line that is shown at once on a terminal, in bytes.
+/// The maximum number of bytes of one line that are written to a terminal at once.
 const PART: u64 = 64 * 1024;
 
-/// The longest message of a task in an error, in columns.
+/// The maximum length of a task's message when it is quoted in an error, in columns.
 const MESSAGE_MAX: usize = 300;
 
 /// Flags of `tepui ls`.
@@ -135,7 +135,7 @@ pub fn explained(failure: &Failure, task: &TaskRow, file: &str) -> Failure {
     })
 }
 
-/// The first line of a message, for a sentence.
+/// Returns the first line of a message, shortened for use in a sentence.
 fn short_line(message: &str) -> String {
     plain(&first_line(message, MESSAGE_MAX)).into_owned()
 }

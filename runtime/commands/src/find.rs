@@ -33,10 +33,10 @@ pub struct Finder<R: 'static> {
     pub names: fn(&R) -> [&str; 2],
     /// Returns details that distinguish an object from others with the same name.
     pub beside: fn(&R, Moment) -> String,
-    /// The fields that identify an object exactly, starting with the id, each with the equivalent
-    /// comparison on a row.
+    /// The fields that identify an object exactly, starting with the id. Each has a function that
+    /// tests the same field on a fetched row.
     pub whole: &'static [(&'static str, Equals<R>)],
-    /// The filter for objects that can still be changed.
+    /// The filter that selects the objects that can still be changed.
     pub live: &'static str,
     /// Describes an object that can no longer be changed, as in `is gone already`.
     pub over: &'static str,
@@ -152,8 +152,8 @@ fn all<R: DeserializeOwned>(
     Ok(rows)
 }
 
-/// Reports which object is changed if its id is the name of another. A malicious framework can
-/// choose such a name.
+/// If `name` is the id of the object found and also the name of another object, tells the user
+/// which one will be changed. A malicious framework can choose such a name.
 fn warn_of_namesakes<R: DeserializeOwned>(
     session: &mut Session<'_, '_>,
     finder: &Finder<R>,
@@ -178,7 +178,7 @@ fn warn_of_namesakes<R: DeserializeOwned>(
     Ok(())
 }
 
-/// Finds exactly one thing for a change.
+/// Resolves a name to exactly one object, for a command that changes it.
 pub fn exactly_one<R: DeserializeOwned>(
     session: &mut Session<'_, '_>,
     finder: &Finder<R>,

@@ -14,7 +14,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 /// The delay between attempts, to allow for an election or a master's startup.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// How often all masters are asked before a cluster counts as one without a leader.
+/// How many times all masters are queried before the cluster is reported as having no leader.
 const TRIES: usize = 3;
 
 /// The state of the masters while there is no leader.
@@ -43,7 +43,8 @@ pub fn overview(session: &mut Session<'_, '_>) -> Result<State, Failure> {
         let view: Overview = session.parsed(&body)?;
         let has_leader = view.masters.leader.is_some();
         absence = if has_leader { None } else { search(session)? };
-        // A master sets this time only after it has waited for an election.
+        // A master sets `since` only after it has waited long enough for an election, so zero means
+        // that it has just started.
         let has_waited = view.masters.since != Moment(0);
         let is_stuck = |absence: &Absence| has_waited && absence.masters.are_too_few();
         if has_leader || absence.as_ref().is_some_and(is_stuck) {
@@ -96,7 +97,8 @@ fn search(session: &mut Session<'_, '_>) -> Result<Option<Absence>, Failure> {
         session.timeout = before.1;
         match answer {
             Ok(view) if view.masters.leader.is_some() => return Ok(None),
-            // This client may be unable to reach an address that the masters can reach.
+            // Ignore this: the masters may reach the leader at an address that this client cannot
+            // reach.
             Err(failure) if failure.code == code::NO_MASTER => {}
             _ => row.master.answers = true,
         }

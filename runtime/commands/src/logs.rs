@@ -19,10 +19,10 @@ use tepui_page::model::Family;
 use tepui_page::query::LIMIT_MAX;
 use tepui_page::view::{TaskDetail, TaskRow};
 
-/// At most this many tasks are read together.
+/// The maximum number of tasks whose logs are read at once.
 const TASKS_MAX: usize = 64;
 
-/// How often tasks are asked for new output.
+/// The interval at which tasks are polled for new output.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// The number of polls between two searches for new instances of an app.
@@ -101,7 +101,7 @@ fn containers(session: &mut Session<'_, '_>, instance: &str) -> Option<MatchingT
     let asked = ListRequest::first(&filter, TASKS_MAX);
     let (mut tasks, _) = first::<TaskRow>(session, "tasks", &asked).ok()?;
     let prefix = format!("{instance}_");
-    // The id of an app in a group also contains `_`, but is followed by a dot.
+    // Exclude the tasks of apps in a group. Their ids also contain `_`, but have a dot after it.
     tasks.retain(|task| (task.task_id.strip_prefix(&prefix)).is_some_and(|own| !own.contains('.')));
     let total = tasks.len();
     (instance.contains('.') && total > 0).then_some(MatchingTasks {
@@ -159,7 +159,8 @@ fn named_exactly(
     if tasks.is_empty() {
         return Ok(None);
     }
-    // Each `tepui execute` is a separate framework, and their tasks have the same id.
+    // Each `tepui execute` is a separate framework, so several tasks can have the same id. Show
+    // only the newest.
     if tasks.len() > 1
         && let Some(task) = newest(session, &tasks, total)?
     {
@@ -183,7 +184,7 @@ struct Names {
 }
 
 impl Names {
-    /// `None` for a single task, whose lines need no name.
+    /// Returns `None` for a single task, whose lines need no prefix.
     fn of(sources: &[Source]) -> Option<Names> {
         let [first, rest @ ..] = sources else {
             return None;
@@ -360,7 +361,8 @@ fn follow(session: &mut Session<'_, '_>, source: &mut Source) -> Result<(), Fail
         match session.view::<TaskDetail>(&task) {
             Ok(newest) if newest.row.is_live() => {}
             Ok(newest) => {
-                // If the task never wrote anything, the final read fails with the reason.
+                // The task has finished, so read the rest of its output. If it never wrote
+                // anything, this read fails with the reason.
                 source.task = newest.row;
                 loop {
                     let lines = source.new_lines(session)?;

@@ -96,8 +96,8 @@ pub async fn follow(source: Source, mut over: watch::Receiver<bool>) -> Result<(
     let mut files = ["stdout", "stderr"].map(|name| (name, Shown::default()));
     let mut failures = 0;
     loop {
-        // Read this flag before the files: once a task is reported as over, all of its output is
-        // written.
+        // Read the flag before the files. Once a task is reported as finished, all of its output
+        // has been written, so the reads below get everything.
         let last = *over.borrow_and_update();
         match round(&source, &mut address, &mut files).await {
             Ok(grown) => {
@@ -137,7 +137,7 @@ pub async fn follow(source: Source, mut over: watch::Receiver<bool>) -> Result<(
 enum CopyError {
     /// The agent did not answer, or no master has its address.
     Read(String),
-    /// Our own output cannot be written.
+    /// This process's stdout or stderr cannot be written.
     Write(io::Error),
 }
 

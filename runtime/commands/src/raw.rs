@@ -42,7 +42,8 @@ pub struct Api {
 
 pub fn metrics(session: &mut Session<'_, '_>, flags: &Metrics) -> Result<(), Failure> {
     let request = Request::new(METRICS, None, Some(Duration::from_secs(30)));
-    // Only the leader counts agents and tasks. The others have metrics of their own.
+    // Query the leader if possible. Only its metrics count agents and tasks, while the other
+    // masters report just their own metrics.
     let asked = session.target.masters.clone();
     match session.view::<Masters>("masters") {
         Ok(masters) => {
@@ -51,12 +52,14 @@ pub fn metrics(session: &mut Session<'_, '_>, flags: &Metrics) -> Result<(), Fai
             }
         }
         Err(failure) if failure.code == code::NO_MASTER => return Err(failure),
-        // Listing the masters requires a different permission than reading metrics.
+        // Ignore other errors: the caller may be allowed to read metrics but not to list the
+        // masters.
         Err(_) => {}
     }
     let body = match session.open(&request) {
         Err(failure) if failure.code == code::NO_MASTER => {
-            // The leader's address may be reachable only from masters and agents.
+            // The leader's address may be reachable only from masters and agents, so fall back to
+            // the address that the user gave.
             session.target.masters = asked;
             session.open(&request)?
         }

@@ -13,10 +13,10 @@ pub fn tasks(session: &mut Session<'_, '_>, part: &str) -> bool {
     struct Recalled {
         added: usize,
     }
-    // Masters of earlier releases lack this route. The command continues with the tasks that they
-    // list.
+    // Ignore errors: masters of earlier releases lack this route, and the command can continue with
+    // the tasks that they list.
     let mut ask = || session.view::<Recalled>(&format!("sandboxes?name={}", encoded(part)));
-    // A sandbox is a directory with the id as its name.
+    // A task id is used as the name of its sandbox directory, so it cannot contain a slash.
     !part.contains('/') && ask().is_ok_and(|answer| answer.added > 0)
 }
 

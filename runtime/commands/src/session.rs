@@ -23,7 +23,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum length shown of an error response that is not in the API's format.
 const SHOWN: usize = 600;
 
-/// The longest text in a sentence on a terminal, in columns.
+/// The maximum length of untrusted text within a sentence on a terminal, in columns.
 const TEXT_MAX: usize = 400;
 
 /// The body of an API error response.
@@ -70,7 +70,7 @@ impl Session<'_, '_> {
         Ok(self.around.world.send(&self.target.masters, request)?)
     }
 
-    /// Sends a request, and returns the answer only if it is a success.
+    /// Sends a request and returns the response body. Fails if the status is an error.
     pub fn open(&mut self, request: &Request<'_>) -> Result<Box<dyn Read>, Failure> {
         let mut reply = self.send(request)?;
         if (200..300).contains(&reply.status) {
@@ -106,7 +106,7 @@ impl Session<'_, '_> {
         self.read(&format!("{API}{path}"), None)
     }
 
-    /// Reads a path of the API.
+    /// Sends a GET request for an API path, and parses the JSON response.
     pub fn view<T: DeserializeOwned>(&mut self, path: &str) -> Result<T, Failure> {
         let body = self.get(path)?;
         self.parsed(&body)
@@ -118,7 +118,8 @@ impl Session<'_, '_> {
         self.parsed(&body)
     }
 
-    /// Reads any path of the leader, or sends it `body` as JSON. An empty answer counts as `null`.
+    /// Sends a request to any path on the leader: a GET, or a POST of `body` as JSON. An empty
+    /// response is parsed as `null`.
     pub fn call<T: DeserializeOwned>(
         &mut self,
         path: &str,

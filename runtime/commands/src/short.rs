@@ -1,4 +1,4 @@
-//! Flags of lists that are too short for filters.
+//! Flags of lists that are always short, and so have no filter.
 
 use crate::list::{Listing, Output, span};
 use clap::Args;

@@ -19,10 +19,10 @@ use tepui_page::schedulers::{DATA_CONFLICT, DATA_UNAVAILABLE};
 use tepui_page::time::Moment;
 use tepui_page::view::Overview;
 
-/// The id of the problem that the cluster has no leader.
+/// The id of the problem that reports a missing leader.
 pub const NO_LEADER: &str = "no_leader";
 
-/// How long the status waits for the list of a scheduler.
+/// How long `tepui status` waits for a scheduler's list of apps or jobs.
 const SCHEDULER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Flags of `tepui status`.
@@ -144,7 +144,7 @@ pub fn masters(view: &Overview, now: Moment) -> String {
         Some(leader) => format!("master {leader} leads"),
         None => "no leader".to_string(),
     };
-    // A master that has just started has no time of an election yet.
+    // A master that has just started has no election time to report yet.
     let since = match masters.since {
         Moment(0) => return leader,
         since => clock(since, now),

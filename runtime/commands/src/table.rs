@@ -1,4 +1,4 @@
-//! Tables for people: aligned columns that fit into the terminal.
+//! Human-readable tables, with aligned columns that fit the terminal.
 
 use crate::text::{Tone, cut, plain, toned, width, wrapped};
 use std::io::{self, Write};
@@ -37,7 +37,7 @@ impl<T: Into<String>> From<T> for Cell {
     }
 }
 
-/// The head of a column.
+/// A column header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Head {
     pub title: &'static str,
@@ -78,10 +78,11 @@ impl Table {
         self.keeps_reasons = matches!(last, Some("REASON" | "WHY"));
     }
 
-    /// Writes rows, and the titles before the first ones.
+    /// Writes rows. The first call also writes the column headers.
     pub fn write(&mut self, out: &mut dyn Write, mut rows: Vec<Vec<Cell>>) -> io::Result<()> {
         for cell in rows.iter_mut().flatten() {
-            // On a terminal, a cell never needs more than a few lines.
+            // On a terminal, truncate very long cells first, since only a few lines of each can be
+            // shown.
             if let Some(columns) = self.screen {
                 cell.text = cut(&cell.text, 3 * columns).into_owned();
             }

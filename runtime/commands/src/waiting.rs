@@ -18,7 +18,7 @@ use tepui_plan::input::Wanted;
 /// How long tasks wait before the reason is printed.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(3);
 
-/// The pause between two checks whether the reason has changed.
+/// The interval at which the reason for the wait is checked again.
 const INTERVAL: Duration = Duration::from_secs(30);
 
 /// The resources that a task can ask for.
@@ -44,10 +44,11 @@ pub(super) fn misspelt(resources: &Resources) -> Option<String> {
     mistakes.next()
 }
 
-/// Adds the label from which `tepui why` reads what the framework waits for.
+/// Adds a label that announces the resources the framework is waiting for, so that `tepui why` can
+/// read them.
 ///
 /// # Errors
-/// If the description is invalid.
+/// If the framework's description is invalid.
 pub(super) fn announce(info: &FrameworkInfo, needs: &Resources) -> Result<FrameworkInfo, String> {
     let label = v1::Label {
         key: Some(ASKS_FOR_LABEL.to_owned()),
@@ -66,8 +67,8 @@ pub(super) fn announce(info: &FrameworkInfo, needs: &Resources) -> Result<Framew
 /// `why` is the leader's response.
 fn held_back(why: &[u8]) -> Option<Vec<String>> {
     let why: Why = serde_json::from_slice(why).ok()?;
-    // These causes are disabled agents, quotas and unanswered offers. The planner explains the
-    // rest.
+    // Report only these causes, which stand for disabled agents, quotas and unanswered offers. The
+    // planner explains all others.
     let is_policy = |cause: &&Cause| ["A4", "C1", "C2", "D4"].contains(&cause.id.as_str());
     let cause = why.causes.first().filter(is_policy)?;
     let remedies = cause.remedies.iter().filter(|one| !one.command.is_empty());
@@ -165,7 +166,7 @@ impl Waiting {
         why_waiting(&masters, &self.wanted()?, &self.role, &ask).map_err(|error| error.to_string())
     }
 
-    /// The amounts of one task, as in `cpus=1,mem=64`.
+    /// Formats the resources of one task, as in `cpus=1,mem=64`.
     fn shape(&self) -> String {
         let amounts = self.resources.iter().filter_map(|item| match &item.value {
             Value::Scalar(amount) => Some(format!("{}={}", item.name(), amount.to_f64())),
@@ -174,7 +175,8 @@ impl Waiting {
         amounts.collect::<Vec<_>>().join(",")
     }
 
-    /// The ports that the tasks need, as agents list them.
+    /// The ports that the tasks need, as ranges that can be compared with an agent's `ports`
+    /// resource.
     fn ports(&self) -> Option<Ranges> {
         let mut values = self.resources.iter().filter(|item| item.name() == "ports");
         values.find_map(|item| match &item.value {

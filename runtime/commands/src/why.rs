@@ -34,12 +34,13 @@ pub struct Flags {
     pub to: To,
 }
 
-/// Finds out what kind of thing has the name.
+/// Determines which kind of object has this name, and builds the query for it.
 fn named(session: &mut Session<'_, '_>, name: &str) -> Result<WhyQuestion, Failure> {
     let count = |session: &mut Session<'_, '_>, list: &str, field: &str| {
         let mut filter = term(field, '=', name);
         if list == "frameworks" {
-            // A finished framework waits for nothing, and one of its tasks may have the same name.
+            // Match only live frameworks. A finished framework is not waiting for anything, and its
+            // name may also be that of a task.
             filter.push_str(" state:live");
         }
         let asked = ListRequest::first(&filter, 1);
@@ -76,7 +77,8 @@ fn named(session: &mut Session<'_, '_>, name: &str) -> Result<WhyQuestion, Failu
 }
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
-    // A scheduler has the reasons that the master lacks: constraints, delays, health, schedules.
+    // Ask the schedulers first. They can explain causes that the master cannot see: constraints,
+    // launch delays, health checks and schedules.
     let others = [&flags.framework, &flags.role, &flags.app, &flags.shape];
     if let Some(name) = &flags.name
         && others.iter().all(|flag| flag.is_none())

@@ -13,8 +13,8 @@ pub struct Request<'a> {
     pub path: &'a str,
     /// JSON to send with `POST`; `None` for a `GET`.
     pub body: Option<&'a str>,
-    /// How long the whole answer may take, with its body. After that, reading the body fails with
-    /// [`std::io::ErrorKind::TimedOut`]. `None` for streams that have no end.
+    /// The timeout for the whole response, including its body. When it expires, reading the body
+    /// fails with [`std::io::ErrorKind::TimedOut`]. `None` for endless streams.
     pub timeout: Option<Duration>,
 }
 
@@ -73,7 +73,7 @@ pub trait World {
         false
     }
 
-    /// Waits for keys, at most for this time. Returns the bytes that the terminal sent.
+    /// Waits up to `time` for key presses. Returns the bytes that the terminal sent.
     fn keys(&mut self, time: Duration) -> Vec<u8> {
         self.sleep(time);
         Vec::new()

@@ -86,7 +86,8 @@ pub struct Port {
 }
 
 impl Port {
-    /// A port of the host. `protocols` is a list with commas; if it is empty, both apply.
+    /// Creates a host port. `protocols` is a comma-separated list; if it is empty, the port is both
+    /// TCP and UDP.
     pub fn new(number: u16, name: Option<&str>, protocols: &str) -> Port {
         let has = |name: &str| {
             protocols

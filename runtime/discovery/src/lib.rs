@@ -1,8 +1,8 @@
-//! Finding tasks: DNS names and HAProxy's configuration.
+//! Service discovery: DNS names and HAProxy's configuration.
 //!
-//! `source` follows the event stream of the masters or of Marathon's API, and publishes a
-//! `catalog` of the running tasks. [`dns`] and [`haproxy`] each turn that catalog into their own
-//! form. While the source is away, both keep the last catalog.
+//! `source` follows the event stream of the masters or of Marathon's API, and publishes a `catalog`
+//! of the running tasks. [`dns`] turns that catalog into DNS records, and [`haproxy`] into a
+//! configuration. While the source is unavailable, both keep the last catalog.
 
 mod catalog;
 pub mod dns;

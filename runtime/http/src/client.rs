@@ -57,7 +57,8 @@ pub struct Response {
     pub headers: HeaderMap,
     body: Incoming,
     timeouts: Timeouts,
-    /// The remaining time for the current [`Timeouts::stall_bytes`].
+    /// The time that is left to receive the current [`Timeouts::stall_bytes`] of the body before
+    /// the transfer counts as stalled.
     stall_time_left: Duration,
     received: u64,
     _connection: Connection,

@@ -98,8 +98,8 @@ pub async fn post(address: &str, path: &str, json: &[u8]) -> Result<Answer, Requ
     fetch(&Expect::Master, address, path, Some(json), usize::MAX).await
 }
 
-/// Each method fails as [`get`] does. In a secure cluster,
-/// only the redirects of masters are followed.
+/// Requests to a server of the expected kind. The errors are the same as for [`get`]. In a secure
+/// cluster, redirects are followed only if they come from masters.
 impl Expect {
     /// Like [`get`], but fails if the body exceeds 128 MiB, because the server may be compromised.
     pub async fn get(&self, address: &str, path: &str) -> Result<Answer, RequestError> {
@@ -143,7 +143,8 @@ impl Expect {
 #[derive(Clone, Copy)]
 enum Route<'a> {
     Cluster(&'a Expect),
-    /// Without TLS and credentials, perhaps in another network namespace.
+    /// A request without TLS and credentials. The path, if given, is the network namespace to
+    /// connect from.
     Plain(Option<&'a Path>),
 }
 
@@ -229,8 +230,8 @@ async fn follow_from(
     let has_tls = matches!(route, Route::Cluster(_)) && secure::is_on();
     for _ in 0..REDIRECTS_MAX {
         let response = send_to(route, &url, json, login).await?;
-        // Follow only masters' redirects. Any other server could send this process, with its
-        // permissions, to any route of a master.
+        // Follow only masters' redirects. Any other server could redirect this process to an
+        // arbitrary route of a master, which the process would then call with its own permissions.
         if has_tls && !matches!(route, Route::Cluster(Expect::Master)) {
             return Ok(response);
         }

@@ -89,7 +89,8 @@ mod tests {
             let address = socket.local_addr().unwrap();
             (socket, address)
         };
-        // The kernel drops requests for a listener whose queue is full.
+        // Simulate an unresponsive address: the kernel drops connection requests to a listener
+        // whose queue is full.
         let (socket, silent) = bound();
         let _listener = socket.listen(0).unwrap();
         let _queued = TcpStream::connect(silent).await.unwrap();

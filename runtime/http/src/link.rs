@@ -47,8 +47,8 @@ pub async fn connect(network: Option<&Path>, address: &str) -> io::Result<TcpStr
             SocketAddr::V6(_) => TcpSocket::new_v6(),
         }
     };
-    // A socket stays in the namespace of the thread that opened it. No thread of the runtime may
-    // change its namespace.
+    // Open the socket on a temporary thread, because the runtime's threads must not change their
+    // network namespace. The socket stays in the namespace in which it was opened.
     let (sender, socket) = oneshot::channel();
     std::thread::Builder::new().spawn(move || sender.send(open()))?;
     let socket = socket.await.map_err(io::Error::other)??;
@@ -108,7 +108,8 @@ impl Link {
         let host = HeaderValue::from_str(host).map_err(io::Error::other)?;
         let shaken = limits.handshake(TokioIo::new(stream)).await;
         let (sender, connection) = shaken.map_err(io::Error::other)?;
-        // The task's error also reaches the reader of the response.
+        // The task's result can be ignored: any error is also reported to the code that reads the
+        // response.
         let task = tokio::spawn(connection).abort_handle();
         Ok(Link {
             host,

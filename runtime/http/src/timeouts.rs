@@ -9,8 +9,9 @@ pub struct Timeouts {
     pub response: Duration,
     /// For each [`Timeouts::stall_bytes`] of a body.
     pub stall: Duration,
-    /// A transfer that is slower than this per [`Timeouts::stall`] counts as stalled. Otherwise a
-    /// server could block a transfer forever by sending single bytes.
+    /// A transfer counts as stalled if fewer than this many bytes arrive within
+    /// [`Timeouts::stall`]. Otherwise a server could keep a transfer open forever by sending single
+    /// bytes.
     pub stall_bytes: u64,
     /// The delay before the first retry. It doubles with each further retry, up to 30 s.
     pub retry: Duration,

@@ -69,10 +69,11 @@ pub fn connector(more: Option<&Path>) -> Result<TlsConnector, TlsError> {
     with_verifier(Verifier(Some(Trust { standard, trusted })), more)
 }
 
-/// Accepts every server. Of `more`, as in [`connector`], only the client's certificate is used.
+/// A connector that accepts every server certificate. `more` has the same format as in
+/// [`connector`], but only the client certificate in it is used.
 ///
 /// # Errors
-/// When that certificate cannot be read.
+/// If the client certificate cannot be read.
 pub fn unverified(more: Option<&Path>) -> Result<TlsConnector, TlsError> {
     with_verifier(Verifier(None), more)
 }
@@ -80,8 +81,8 @@ pub fn unverified(more: Option<&Path>) -> Result<TlsConnector, TlsError> {
 /// The cryptography of all TLS connections.
 #[must_use]
 pub fn provider() -> Arc<CryptoProvider> {
-    // Deprecated for its lack of post-quantum algorithms. The alternative is a C library that needs
-    // cmake.
+    // The `ring` provider is deprecated because it lacks post-quantum algorithms. It is used
+    // anyway, because the alternative is a C library that needs cmake.
     #[allow(deprecated)]
     Arc::new(ring::default_provider())
 }
@@ -105,7 +106,8 @@ fn with_verifier(verifier: Verifier, more: Option<&Path>) -> Result<TlsConnector
     Ok(Arc::new(config.map_err(TlsError::cannot(action))?).into())
 }
 
-/// The files with this extension, sorted. Empty unless `directory` is one.
+/// The files in `directory` with this extension, sorted. Empty if the path is `None` or not a
+/// directory.
 fn files_in(directory: Option<&Path>, extension: &str) -> Result<Vec<PathBuf>, TlsError> {
     let Some(directory) = directory.filter(|path| path.is_dir()) else {
         return Ok(Vec::new());
@@ -119,8 +121,8 @@ fn files_in(directory: Option<&Path>, extension: &str) -> Result<Vec<PathBuf>, T
     Ok(paths)
 }
 
-/// What is wrong with a server's certificate, if that is why a handshake failed. `advice` is added
-/// if it is not trusted.
+/// Describes what is wrong with a server's certificate, if that is why a handshake failed. `advice`
+/// is appended if the certificate is untrusted.
 pub(crate) fn certificate_problem(error: &io::Error, advice: &str) -> Option<String> {
     let rustls::Error::InvalidCertificate(problem) = error.get_ref()?.downcast_ref()? else {
         return None;
@@ -131,8 +133,9 @@ pub(crate) fn certificate_problem(error: &io::Error, advice: &str) -> Option<Str
     })
 }
 
-/// `Other` is the error for a server whose certificate is marked as a CA. An expired certificate
-/// causes neither of these errors.
+/// Whether the error means that the certificate is untrusted. `Other` is included because rustls
+/// reports it for a server certificate that is marked as a CA. An expired certificate causes
+/// neither of these errors.
 fn is_untrusted(problem: &CertificateError) -> bool {
     matches!(
         problem,
@@ -148,14 +151,15 @@ fn read(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     )))
 }
 
-/// `None` accepts every server.
+/// Verifies server certificates. With `None`, it accepts every server.
 #[derive(Debug)]
 struct Verifier(Option<Trust>);
 
-/// Also accepts servers that use one of the `trusted` certificates themselves.
+/// The standard verification, plus servers whose own certificate is one of the `trusted`
+/// certificates.
 ///
-/// Self-signed certificates are usually marked as certificate authorities, and webpki rejects these
-/// as server certificates.
+/// Self-signed certificates are usually marked as CAs, and webpki rejects those as server
+/// certificates.
 #[derive(Debug)]
 struct Trust {
     standard: Arc<WebPkiServerVerifier>,

@@ -10,7 +10,8 @@ use percent_encoding::{
 use std::fmt;
 use std::net::IpAddr;
 
-/// Signed URLs of storage services have about 2,000 characters.
+/// The maximum length of a URL. For comparison, signed URLs of storage services have about 2,000
+/// characters.
 const LENGTH_MAX: usize = 16 * 1024;
 
 /// Why a string is not a valid HTTP URL. The values are shortened for display.
@@ -235,7 +236,8 @@ pub fn split_login(address: &str) -> (String, Option<String>) {
     (without, Some(value))
 }
 
-/// Percent-encodes what a request cannot contain. Control characters stay, and so stay invalid.
+/// Percent-encodes the bytes that are not allowed in a request's URL. Control characters are left
+/// unchanged, so that such a URL is still rejected.
 #[must_use]
 pub fn escaped(address: &[u8]) -> String {
     const INVALID: &AsciiSet = &AsciiSet::EMPTY

@@ -11,13 +11,15 @@ use tepui_mesos_v1::protobuf::encode;
 use tepui_mesos_v1::reflect::Message;
 use tokio::sync::Notify;
 
-/// How much each queue holds. Beyond it, a caller waits, or no more events are read.
+/// The capacity of each queue in bytes. When the call queue is full, callers wait. When the
+/// callback queue is full, no more events are read.
 pub const QUEUE_BYTES_MAX: usize = 64 << 20;
 
 /// The overhead that is counted for each queue entry, in addition to its content.
 const ENTRY_BYTES: usize = 128;
 
-/// How long `stop` waits for each earlier call to be sent. Many programs exit right after it.
+/// How long `stop` waits for each queued call to be sent. It must wait, because many programs exit
+/// right after `stop` returns.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long `join` waits for the callback `error` to return.
@@ -55,7 +57,7 @@ impl Argument {
 pub struct Callback {
     pub method: &'static str,
     pub arguments: Vec<Argument>,
-    /// The call that is sent when the method has returned.
+    /// A call to send after the user's method has returned.
     pub then: Option<Vec<u8>>,
 }
 
@@ -119,9 +121,10 @@ pub struct Driver {
     emptied: Notify,
 }
 
-/// The methods behind the JNI calls. Their results match those of libmesos.
+/// The implementations of the JNI methods. Their results match those of libmesos.
 impl Driver {
-    /// Marks the driver as running. The error has the status of one that was started before.
+    /// Marks the driver as running. If it was started before, returns its current status as the
+    /// error.
     pub fn begin(&self) -> Result<(), Status> {
         let mut state = self.state.lock();
         if state.status != Status::NotStarted {
@@ -131,7 +134,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Runs a session on its own thread. Its error aborts the driver.
+    /// Runs a session on its own thread. If the session fails, the driver is aborted.
     pub(crate) fn run(
         self: &Arc<Self>,
         session: impl AsyncFnOnce(&Driver) -> Result<(), String> + Send + 'static,
@@ -162,7 +165,8 @@ impl Driver {
     }
 
     fn end_session(&self, result: Result<(), String>) {
-        // A master confirms a teardown with an error event.
+        // Ignore an error after the driver was stopped: a master confirms a teardown with an error
+        // event.
         if let (Err(why), false) = (result, self.status() == Status::Stopped) {
             self.fail(why);
         }
@@ -225,7 +229,8 @@ impl Driver {
         self.changed.wait_while(&mut state, |state| {
             state.status == Status::Running || (is_calling(state) && !state.has_failed)
         });
-        // Before its registration, Spark's `error` needs a lock that is freed only after `join`.
+        // Wait for the `error` callback only for a limited time. If Spark has not registered yet,
+        // that callback needs a lock that is released only after `join` returns.
         self.changed
             .wait_while_for(&mut state, is_calling, ERROR_TIMEOUT);
         if state.status == Status::Stopped {
@@ -257,11 +262,13 @@ impl Driver {
         self.changed.notify_all();
     }
 
-    /// Makes the callbacks while the driver runs. `make` returns false after an exception.
+    /// Invokes the callbacks while the driver runs. `make` invokes one callback, and returns false
+    /// if it threw an exception.
     pub fn deliver(&self, mut make: impl FnMut(&Callback) -> bool) {
         while let Some(callback) = self.next_callback() {
             let has_returned = catch_unwind(AssertUnwindSafe(|| make(&callback))).unwrap_or(false);
-            // A driver is aborted before `error`, from which Spark throws on purpose.
+            // Ignore an exception from the `error` callback. Spark throws there on purpose, and the
+            // driver is already aborted by then.
             if !has_returned && callback.method != "error" {
                 say(&format!(
                     "{} has failed, so the driver aborts",
@@ -285,7 +292,7 @@ impl Driver {
         state.callback_bytes -= callback.bytes();
         state.calling = Some(thread::current().id());
         self.emptied.notify_one();
-        // As in libmesos, the driver is aborted already in the callback for an error.
+        // As in libmesos, abort the driver before the `error` callback runs.
         if callback.method == "error" {
             state.has_failed = true;
             self.leave(&mut state, Status::Aborted, Order::Abort);
@@ -301,8 +308,9 @@ impl Driver {
         if state.status != Status::Running {
             return;
         }
-        // Only callbacks that the driver generates itself can exceed the limit. Waiting here could
-        // deadlock with a callback that sends a call.
+        // Only callbacks that the driver generates itself can exceed the limit, because no events
+        // are read while the queue is full. Do not wait for space here: that could deadlock with a
+        // callback that sends a call.
         let callback = match state.callback_bytes > 8 * QUEUE_BYTES_MAX {
             true if state
                 .callbacks
@@ -321,7 +329,7 @@ impl Driver {
 
     /// Aborts the driver after the earlier callbacks, and tells the user why.
     pub fn fail(&self, why: String) {
-        // Some schedulers ignore the callback.
+        // Also print the reason, because some schedulers ignore the `error` callback.
         say(&why);
         self.call_back(Callback::error(why));
     }
@@ -342,7 +350,7 @@ impl Driver {
         }
     }
 
-    /// Takes the next order, if there is one and it is wanted.
+    /// Takes the next command from the queue, if there is one and `is_wanted` accepts it.
     pub fn order_if(&self, is_wanted: impl FnOnce(&Order) -> bool) -> Option<Order> {
         let mut state = self.state.lock();
         state.orders.front().filter(|order| is_wanted(order))?;
@@ -367,7 +375,8 @@ mod tests {
         driver
     }
 
-    // In this program, the unwinder uses the library's own `_dl_find_object`.
+    // This also tests the library's own `_dl_find_object`, which the unwinder uses in this test
+    // program.
     #[test]
     fn a_panic_of_the_session_becomes_an_error_callback() {
         let driver = running();
@@ -408,7 +417,8 @@ mod tests {
     fn stop_waits_as_long_as_calls_are_sent() {
         let driver = running();
         driver.run(async |driver: &Driver| {
-            // A slow master: each call is within the timeout, but not all of them together.
+            // Simulate a slow master: each call finishes within the timeout, but all of them
+            // together take longer.
             while let Order::Send(_) = driver.order().await {
                 tokio::time::sleep(FLUSH_TIMEOUT / 10).await;
             }

@@ -63,7 +63,8 @@ struct Unconfirmed {
 
 impl Unconfirmed {
     fn keep(&mut self, status: TaskStatus) {
-        // The agent has received the earlier ones, so they would only be needed after its crash.
+        // At the limit, drop the oldest updates. The agent has received them, so they would be
+        // needed only if it crashed.
         while self.update_bytes > QUEUE_BYTES_MAX {
             self.update_bytes -= self
                 .updates
@@ -166,7 +167,8 @@ impl Session {
         Ok(())
     }
 
-    /// Shuts the executor down if the agent stays away.
+    /// Subscribes to the agent, with retries. Shuts the executor down if the agent remains
+    /// unreachable.
     async fn subscribe(&self, driver: &Driver) -> Option<Events> {
         let start = Instant::now();
         loop {
@@ -289,13 +291,14 @@ impl Session {
         }
     }
 
-    /// Adds what libmesos adds to an update, and keeps it. Returns its new id.
+    /// Fills in the fields of an update that libmesos fills in, and keeps the update until it is
+    /// acknowledged. Returns its new UUID.
     fn complete(&self, status: &mut TaskStatus) -> io::Result<Vec<u8>> {
         let random = generate::<[u8; 16]>(&SystemRandom::new());
         let mut uuid = random
             .map_err(|_| io::Error::other("no random numbers"))?
             .expose();
-        // The version and the variant of a random UUID.
+        // Set the version and variant bits of a random (version 4) UUID.
         (uuid[6], uuid[8]) = (uuid[6] & 0x0f | 0x40, uuid[8] & 0x3f | 0x80);
         status.uuid = Some(uuid.to_vec());
         status.timestamp = timestamp();
@@ -325,7 +328,8 @@ impl Session {
     }
 }
 
-/// Fails a task of a group, for which the Java interface has no method.
+/// Fails a task of a task group, because the Java `Executor` interface has no method for launching
+/// groups.
 fn refuse(task: TaskInfo, driver: &Driver) {
     driver.send_now(encode(&update(TaskStatus {
         task_id: task.task_id,

@@ -1,4 +1,4 @@
-//! Calls and streams of events, as the APIs of schedulers and executors both have them.
+//! Calls and event streams, which work the same way in the scheduler API and the executor API.
 
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Bytes, Incoming};
@@ -14,7 +14,7 @@ use tepui_mesos_notation::recordio;
 use tepui_mesos_v1::protobuf;
 use tepui_mesos_v1::reflect::Message;
 
-/// How long a server may take to answer a call. Mesos' sessions in ZooKeeper last as long.
+/// How long a server may take to answer a call. This equals Mesos' ZooKeeper session timeout.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The longest event, and the longest answer to a call.

@@ -1,7 +1,7 @@
-//! `libmesos.so`: the native half of Mesos' Java binding, on Tepui's HTTP APIs.
+//! `libmesos.so`: the native half of Mesos' Java binding, implemented on Tepui's HTTP APIs.
 //!
 //! A started [`driver`] has two threads. One runs a session of the [`scheduler`] or the
-//! [`executor`], and never touches Java. The other makes the callbacks. The native methods in
+//! [`executor`], and never touches Java. The other invokes the callbacks. The native methods in
 //! [`java`] only put calls into the driver's queue, so a callback may use them.
 
 mod driver;

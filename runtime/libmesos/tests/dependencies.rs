@@ -1,4 +1,5 @@
-//! A release builds the library apart from the program, so all that it depends on is built twice.
+//! A release builds this library separately from the `tepui` binary, so each of the library's
+//! dependencies is built twice.
 
 use std::collections::BTreeSet;
 

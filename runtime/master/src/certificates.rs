@@ -23,12 +23,13 @@ use tepui_security::seal::secret_context;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 
-/// `POST` takes the names of secrets, each with the version that the caller has, or 0. The answer
-/// has a `version` and a `certificate` or a `problem` for each name whose version differs.
+/// A `POST` to this path lists secret names, each with the version that the caller already has,
+/// or 0. For each secret whose stored version differs, the response has a `version` and either a
+/// `certificate` or a `problem`.
 pub const PATH: &str = "/security/secrets/certificates";
 
-/// The prefix of the patterns in a principal's secrets that grant access to this route. No secret
-/// has a colon in its name.
+/// Among a principal's patterns for secrets, only those with this prefix grant access to this
+/// route. They cannot be mistaken for ordinary patterns, because secret names contain no colon.
 const PERMISSION_PREFIX: &str = "tls:";
 const NAMES_MAX: usize = 100;
 const VALUE_BYTES_MAX: usize = 64 << 10;
@@ -103,7 +104,7 @@ fn read(value: &[u8]) -> Result<Certificate, &'static str> {
     if value.len() > VALUE_BYTES_MAX {
         return Err("it has more than 64 KiB");
     }
-    // This drops byte order marks, line ends of any kind, and the zeros of UTF-16.
+    // This drops byte order marks, line breaks of any kind, and the zero bytes of UTF-16 text.
     let plain: String = value
         .iter()
         .filter(|byte| byte.is_ascii_graphic())
@@ -169,7 +170,7 @@ fn names(certificate: &X509Certificate<'_>) -> Vec<String> {
             _ => None,
         });
     let mut names: Vec<&str> = listed.collect();
-    // As in OpenSSL, the common name counts only without other names.
+    // As in OpenSSL, use the common name only if the certificate has no subject alternative names.
     if names.is_empty() {
         let common = certificate.subject().iter_common_name();
         names.extend(common.filter_map(|name| name.as_str().ok()));

@@ -1,7 +1,7 @@
 //! A master's counters, with Mesos' names.
 //!
-//! They are updated where inputs arrive and where effects and notices leave, so that no handler has
-//! to count.
+//! They are updated where inputs enter the state machine and where its effects and notices leave
+//! it, so the individual handlers contain no counting code.
 
 pub mod frameworks;
 mod statistics;
@@ -148,8 +148,9 @@ impl Counters {
         }
     }
 
-    /// Counts the current message as `valid` or `invalid` after it was handled. `is_valid` applies
-    /// unless an effect changes it with [`Counters::is`].
+    /// Arranges for the current message to be counted as `valid` or `invalid` once it has been
+    /// handled. `is_valid` is the default, which an effect of the message can override through
+    /// [`Counters::is`].
     fn count_by_validity(&mut self, valid: Counter, invalid: Counter, is_valid: bool) {
         self.judged = Some(ValidityCounters {
             valid,
@@ -158,8 +159,8 @@ impl Counters {
         });
     }
 
-    /// Sets whether the current message is valid, if `counter` is the one for valid messages of its
-    /// kind.
+    /// Overrides whether the current message counts as valid. Does nothing unless `counter` is the
+    /// counter for valid messages of the current message's kind.
     fn is(&mut self, counter: Counter, is_valid: bool) {
         if let Some(judged) = &mut self.judged
             && judged.valid == counter

@@ -7,7 +7,7 @@ use tokio::time::timeout;
 
 /// Performs [`Effect::CheckListening`](tepui_core::master::Effect::CheckListening).
 pub async fn check(address: String, node: Handle<MasterNode>) {
-    // A name server that is slow or fails proves nothing about the instance.
+    // A slow or failed DNS lookup does not show that the instance is down.
     let Ok(resolved) = lookup_host(address.clone()).await else {
         return;
     };

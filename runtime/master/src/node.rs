@@ -1,4 +1,4 @@
-//! The master's ports.
+//! The master's ports, which perform the effects of its state machine on disks and connections.
 
 use crate::counters::Counters;
 use crate::http::leader::Leader;
@@ -35,23 +35,25 @@ use tokio::sync::{Notify, mpsc};
 /// The first wire version whose agents can use secrets and certificates.
 const SECRETS_SINCE_VERSION: u16 = 6;
 
-/// For each master, makes the link to it reconnect without delay.
+/// For each other master, a signal that makes the link to that master reconnect immediately.
 pub type Wakers = Arc<Mutex<BTreeMap<MasterId, Arc<Notify>>>>;
 
 /// Performs a master's effects.
 #[derive(Debug)]
 pub struct MasterPorts {
-    /// Where the results of checks go.
+    /// The state machine, which receives the results of checking whether a scheduler instance still
+    /// listens.
     pub node: Handle<MasterNode>,
     /// The file to which the log's records are appended.
     pub journal: Wal,
     /// The file with the latest snapshot. Each one replaces the one before.
     pub snapshot: ReplacedFile,
-    /// A snapshot that a thread has encoded, until it is passed to the state machine.
+    /// Holds a snapshot that a background thread has encoded, until it is passed to the state
+    /// machine.
     pub encoded: Arc<Mutex<Option<Input>>>,
     /// Links to the other masters.
     pub masters: MasterLinks<log::Message>,
-    /// Makes the link to a master reconnect without delay.
+    /// Signals that make the links to other masters reconnect immediately.
     pub wakers: Wakers,
     /// Connections of agents.
     pub agents: Links<agent::ToAgent>,
@@ -71,13 +73,14 @@ pub struct MasterPorts {
     pub changes: Requests<ChangeState>,
     /// The cluster that this master's log belongs to.
     pub cluster: ClusterIdentity,
-    /// The list of masters outside of the work directory, for a start with an empty disk.
+    /// The list of masters that is saved outside of the work directory, in case this master later
+    /// starts with an empty disk.
     pub saved_masters: SavedMasters,
     /// Subscribers to the cluster's events.
     pub events: Events,
     /// The copy of the leader's state for the web UI.
     pub mirror: Mirror,
-    /// Events on their way to the timeline.
+    /// Timeline events that are queued until the failure reasons of their tasks are known.
     pub unexplained: Unexplained,
     /// The metrics.
     pub counters: Counters,
@@ -195,8 +198,8 @@ impl Ports<MasterNode> for MasterPorts {
 
     fn observe(&mut self, machine: &MasterNode) {
         self.counters.settle(machine);
-        // Update the access state first: a handler that sees this master as the leader must see its
-        // state too.
+        // Update the access state before the leader: a handler that sees this master as the leader
+        // must also see the up-to-date access state.
         self.access.observe(machine);
         self.leader.observe(machine);
         let membership = machine.log().membership();
@@ -279,7 +282,7 @@ pub struct MasterPeers {
     pub agents: Links<agent::ToAgent>,
     /// Connections of schedulers.
     pub schedulers: Links<scheduler::ToScheduler>,
-    /// Makes the link to a master reconnect without delay.
+    /// Signals that make the links to other masters reconnect immediately.
     pub wakers: Wakers,
     /// The cluster that this master's log belongs to.
     pub cluster: ClusterIdentity,
@@ -293,8 +296,9 @@ pub struct MasterPeers {
     pub guard: PeerGuard,
 }
 
-/// The newest link from each master. When a network works again the older links are dead, but the
-/// host may notice that later. Their end must not count as a disconnection.
+/// The newest link from each master. After a network outage a master reconnects, and this host may
+/// notice only later that the older link is dead. The closing of that older link must not count as
+/// a disconnection.
 #[derive(Clone, Debug, Default)]
 pub struct NewestLinks(Arc<Mutex<BTreeMap<MasterId, Arc<Notify>>>>);
 
@@ -303,8 +307,8 @@ impl NewestLinks {
         self.0.lock()
     }
 
-    /// Adds a new link, and ends the one before. The returned `Notify` is notified when the next
-    /// replaces it.
+    /// Registers a new link from a master, and closes that master's previous link. The returned
+    /// `Notify` fires when a still newer link replaces this one.
     fn begin(&self, from: MasterId) -> Arc<Notify> {
         let replaced = Arc::new(Notify::new());
         if let Some(previous) = self.table().insert(from, Arc::clone(&replaced)) {
@@ -436,7 +440,8 @@ impl MasterPeers {
                 () = admitted.cut() => break None,
             };
             match read {
-                // This master's log may have become part of another cluster since the link began.
+                // Check again: this master's log may have become part of a different cluster since
+                // the link was opened.
                 Ok(Some(_)) if !self.admits(from, hello) => break None,
                 Ok(Some(message))
                     if self.cluster.get() == 0 && self.old_callers.blocks(&message) => {}
@@ -458,7 +463,7 @@ impl MasterPeers {
     }
 }
 
-/// Reports the broken links of this master to its state machine, until the node ends.
+/// Reports this master's broken links to its state machine, until the node stops.
 pub async fn forward_broken(mut broken: mpsc::Receiver<MasterId>, node: Handle<MasterNode>) {
     while let Some(with) = broken.recv().await {
         if !node.input(Input::LinkBroken { with }).await {

@@ -20,17 +20,19 @@ use tepui_node::driver::Handle;
 use tepui_node::net::{Hello, Kind};
 use tokio::sync::{Notify, watch};
 
-/// How often the mode and the expiry of tokens are checked. Changes of the registry are not polled.
+/// How often the security mode and the expiry of tokens are checked. Changes of the registry need
+/// no polling, because they trigger a check at once.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// How many refusals of the core may wait for the audit log. Further ones are only logged.
 const DENIALS_MAX: usize = 1_024;
 
-/// A refused node tries again every second, which would displace all other refusals in the audit
-/// log. So each cause of each peer is audited once in this time.
+/// Each cause of refusal is audited at most once per peer in this interval. A refused node retries
+/// every second, and would otherwise push all other refusals out of the audit log.
 const REFUSAL_INTERVAL: Duration = Duration::from_secs(60);
 
-/// How many causes are remembered in that time. Further ones are audited at each attempt.
+/// How many causes of refusal are remembered per interval. Further causes are audited on every
+/// attempt.
 const REFUSALS_MAX: usize = 4_096;
 
 const NO_NAME: &str = "The cluster is secure now, and this connection is not authenticated.";
@@ -42,7 +44,7 @@ pub struct Connections(Arc<Shared>);
 #[derive(Debug, Default)]
 struct Shared {
     open: Mutex<BTreeMap<Peer, Entry>>,
-    /// Who was refused by the core, the action, and why.
+    /// The core's refusals that wait for the audit log: the caller, the action, and the reason.
     denials: Mutex<Vec<[String; 3]>>,
     has_denials: Notify,
     /// When the current [`REFUSAL_INTERVAL`] started, and the causes that were audited in it.
@@ -60,7 +62,8 @@ struct Entry {
 }
 
 impl Entry {
-    /// Why the connection must end. Tokens are checked by [`Admitted::follow`].
+    /// Why the connection must be closed, or `None` if it may stay open. Tokens are checked
+    /// separately, by [`Admitted::follow`].
     fn disconnect_reason(&self, mode: Mode, access: &Access) -> Option<&'static str> {
         if self.caller.is_open() {
             return (mode == Mode::Secure).then_some(NO_NAME);
@@ -73,7 +76,8 @@ impl Entry {
         };
         match access.hosts.get(&host) {
             Some(host) if host.revoked.is_some() => Some("Its host was revoked."),
-            // The host may renew with this key anyway, so a CA rotation need not disconnect the
+            // Keep a host whose key is still the registered one, even if its CA was retired. That
+            // key lets it renew its certificate anyway, so a CA rotation need not disconnect the
             // whole cluster.
             Some(host) if *host.key.0 == certificate.key && host.master == master => None,
             _ => certificate.is_retired().then_some("Its CA was retired."),
@@ -277,7 +281,8 @@ impl PeerGuard {
             is_outdated_agent: false,
         };
         let mut open = self.connections.0.open.lock();
-        // `run` may have handled a change since the caller was identified.
+        // Check once before registering the connection: `run` may have handled a change after the
+        // caller was authenticated, and will not check again until the next change.
         let mode = self.gate.mode();
         let access = self.access.borrow().clone();
         match entry.disconnect_reason(mode, &access) {
@@ -298,7 +303,7 @@ impl PeerGuard {
     }
 }
 
-/// What a caller lacks to connect as `kind`.
+/// The credential that the caller lacks in order to connect as a node of this `kind`, if any.
 fn missing_credential(kind: Kind, caller: &Caller) -> Option<&'static str> {
     match (kind, caller.node()) {
         _ if caller.is_open() => None,
@@ -334,7 +339,7 @@ pub(crate) fn subscriber(caller: &Caller) -> Option<Arc<Subscriber>> {
     }))
 }
 
-/// One admitted connection. It is listed until this is dropped.
+/// One admitted connection. It stays in the list of open connections until this value is dropped.
 #[derive(Debug)]
 pub struct Admitted {
     guard: PeerGuard,
@@ -487,7 +492,8 @@ mod tests {
         };
         let admit = || guard.admit(Peer::Inbound(1), &hello, &arrival);
         assert!(admit().await.unwrap_err().contains("has not read its log"));
-        // The scheduler is polled first, so it is waiting when the founding is stored.
+        // `admit` is polled first, so the scheduler is already waiting when the cluster's initial
+        // state is stored.
         let found = async { registry.send_modify(|access| access.mode = Mode::Secure) };
         let (admitted, ()) = tokio::join!(biased; admit(), found);
         admitted.unwrap();

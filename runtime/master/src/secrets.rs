@@ -1,5 +1,5 @@
-//! The routes for the secrets of tasks. Values are sealed before they reach the log, and only
-//! [`fetch`] and [`certificates`] open them.
+//! The routes for the secrets of tasks. Values are encrypted (sealed) before they reach the log,
+//! and only [`fetch`] and [`certificates`] decrypt them.
 
 use crate::certificates;
 use crate::http::leader::to_leader;
@@ -61,7 +61,8 @@ pub fn router(master: MasterHttp) -> Routes {
 /// What a request for `path` needs; `None` for other routes.
 pub fn need(path: &str) -> Option<Need> {
     match path {
-        // Scheduler instances need the list, but have no verb for it.
+        // Require only authentication: scheduler instances need the list, but have no permission
+        // that covers it.
         api::LIST => Some(Need::Named),
         api::SET | api::DELETE => Some(Need::Partly(Action::UpdateSecrets)),
         api::FETCH => Some(Need::Node),
@@ -106,7 +107,8 @@ fn listing(access: &Access, is_shown: impl Fn(&str) -> bool) -> List {
         history: secret.history.keys().copied().collect(),
     });
     let secrets: Vec<Listed> = listed.collect();
-    // Versions only grow, so two lists with the same length and the same newest one are equal.
+    // Every new value gets a higher version than all before it. So the number of secrets and the
+    // highest version together identify the state of the list.
     let newest = secrets.iter().map(|one| one.version).max().unwrap_or(0);
     List {
         stamp: format!("{}-{newest}", secrets.len()),
@@ -181,7 +183,8 @@ async fn set_secret(master: &MasterHttp, name: &str, value: Sealed) -> Change {
     let name = name.to_owned();
     let at = master.clock.now().wall;
     match keep {
-        // Masters of the previous release can read only this change.
+        // Without a history, use `SetSecret`: masters of the previous release cannot read
+        // `ReplaceSecret`.
         0 => Change::SetSecret { name, value, at },
         keep => Change::ReplaceSecret {
             name,
@@ -210,7 +213,8 @@ async fn delete(
     Ok(empty(StatusCode::NO_CONTENT))
 }
 
-/// The secrets that the description of a task names, or that of its executor.
+/// The names of the secrets that a task's description refers to or, with `of_executor`, that its
+/// executor's description refers to.
 fn named(task: &TaskInfo, of_executor: bool) -> BTreeSet<String> {
     let found = match &task.executor {
         Some(executor) if of_executor => {
@@ -266,8 +270,8 @@ async fn fetch(
         let launched = |id| leading.launched_on_host(None, &asked.framework_id, id);
         let is_inherited =
             task.is_none() && of(None)?.is_some_and(|one| launched(&one.task_id).is_none());
-        // Only the built-in schedulers may pin a previous value. Other frameworks may pass on their
-        // users' labels, and those users must not revive old values.
+        // Only the built-in schedulers may pin a previous value with a label. Other frameworks may
+        // pass on labels from their users, who must not get access to old values.
         let mut schedulers = node.registry().schedulers().values();
         let may_pin = schedulers.any(|one| one.term().framework_id == asked.framework_id);
         Some((task.cloned(), is_inherited, may_pin))
@@ -277,9 +281,9 @@ async fn fetch(
         .await
         .flatten()
         .ok_or_else(|| to_leader(None, api::FETCH))?;
-    // Only the agent's report shows that a previous leader launched the task, and a compromised
-    // agent could forge it. This status makes the agent drop the task, and the scheduler launches
-    // another.
+    // Refuse a task that a previous leader launched: this leader knows it only from the agent's
+    // report, which a compromised agent could forge. Status 410 makes the agent drop the task, and
+    // the scheduler then launches a replacement.
     if is_inherited {
         return Err(refusal(StatusCode::GONE));
     }

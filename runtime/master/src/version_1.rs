@@ -42,7 +42,8 @@ impl OldCallers {
         })
     }
 
-    /// Logs that an old node has connected, and makes an old master log it too.
+    /// Logs that a node with the old wire format has connected. If it is a master, also makes that
+    /// master log the version mismatch.
     pub async fn refuse(&self, kind: Kind, from: SocketAddr) {
         let (who, listed) = match kind {
             Kind::Master(id) => (format!("master {}", id.0), self.masters.get_key_value(&id)),
@@ -62,7 +63,8 @@ impl OldCallers {
         let Some((_, address)) = listed else {
             return;
         };
-        // An old master logs another version only after a hello that it can read.
+        // An old master logs a version mismatch only after it has received a hello that it can
+        // read, so send such a hello first.
         let greet = async {
             let mut stream = TcpStream::connect(address).await?;
             stream.write_all(&opening_of_version_1(self.me)).await
@@ -82,8 +84,8 @@ impl OldCallers {
     }
 
     /// Whether to drop `message`, so that this master does not help to create an empty cluster in
-    /// place of the old one. A new cluster is created only when each master has found that all
-    /// others are empty too. This master still joins masters that have a log.
+    /// place of the old one. A new cluster is created only when each master has found that the logs
+    /// of all others are empty too. This master can still join masters that have a log.
     pub fn blocks(&self, message: &Message) -> bool {
         let Message::StatusReply { status, .. } = message else {
             return false;

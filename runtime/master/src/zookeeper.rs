@@ -1,9 +1,9 @@
 //! A bridge for clients that find the leader in ZooKeeper: the leading master keeps a node
 //! `json.info_<sequence>` under the path of its `--zk`, as Mesos' masters do. If there are several
-//! such nodes, the lowest one names the leader. The election itself takes place in our own log;
-//! ZooKeeper only publishes its result.
+//! such nodes, the one with the lowest sequence number names the leader. The election itself takes
+//! place in our own log; ZooKeeper only publishes its result.
 //!
-//! With Mesos, every master has a node, and ZooKeeper removes that of a dead one when its session
+//! With Mesos, every master has a node, and ZooKeeper removes a dead master's node when its session
 //! expires. Here only the leader has a node. A new leader removes the nodes that earlier leaders of
 //! its cluster left behind, so that clients need not wait for a session to expire.
 
@@ -20,13 +20,15 @@ use zookeeper_client::{
 /// How long to wait before ZooKeeper is tried again.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Clients need no login to find the leader, but only masters can change it. Mesos does the same.
+/// ACLs under which any client can read the leader's node, but only masters can change it. Mesos
+/// uses the same ones.
 static CREATOR_WRITES: [Acl; 2] = [
     Acl::new_const(Permission::READ, "world", "anyone"),
     Acl::new_const(Permission::ALL, "auth", ""),
 ];
 
-/// The permissions of new nodes. Without a login, ZooKeeper has no creator to give them to.
+/// The ACLs for new nodes. Write access can be restricted to the creator only if the address has a
+/// login.
 pub(crate) fn acls(address: &Address) -> Acls<'static> {
     match address.has_login() {
         true => Acls::new(&CREATOR_WRITES),
@@ -37,7 +39,7 @@ pub(crate) fn acls(address: &Address) -> Acls<'static> {
 /// The bridge of one master.
 #[derive(Clone, Debug)]
 pub struct Bridge {
-    /// Where the nodes are.
+    /// The ZooKeeper servers, and the path under which the leader's node is created.
     pub address: Address,
     /// ZooKeeper removes a master's node after this long without a sign of life.
     pub session_timeout: Duration,
@@ -61,7 +63,7 @@ impl Bridge {
         }
     }
 
-    /// One session with ZooKeeper, until that ends.
+    /// Runs one ZooKeeper session until it fails or expires.
     async fn session(&self, view: &mut watch::Receiver<LeaderView>) -> Result<(), Error> {
         let connector = Client::connector().with_session_timeout(self.session_timeout);
         let client = self.address.sign_in(connector);
@@ -110,7 +112,8 @@ impl Bridge {
             *acl.auth_id() == AuthId::anyone()
                 && rights.into_iter().any(|right| acl.permission().has(right))
         };
-        // Other programs may depend on its permissions, so they are not changed.
+        // Only warn if the directory is writable by all clients. Other programs may depend on its
+        // ACLs, so they are not changed.
         if self.address.has_login()
             && let Ok((acls, _)) = client.get_acl(path).await
             && acls.iter().any(is_open)
@@ -123,7 +126,8 @@ impl Bridge {
         Ok(())
     }
 
-    /// Makes this master's node the only one of its cluster. Returns a watcher for the next change.
+    /// Ensures that this master's node exists, and removes the nodes of its cluster's other
+    /// masters. Returns a watcher for the next change.
     async fn announce(
         &self,
         client: &Client,

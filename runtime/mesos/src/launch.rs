@@ -18,7 +18,7 @@ const HARMLESS: &str = "add-host cap-drop dns dns-opt dns-option dns-search doma
     name pids-limit read-only restart rm shm-size stop-signal stop-timeout tmpfs tty ulimit \
     workdir";
 
-/// The limits whose increase can delay other tasks.
+/// The rlimits that, if raised, let a task delay other tasks.
 const PRIORITIES: [&str; 3] = ["RLMT_NICE", "RLMT_RTPRIO", "RLMT_RTTIME"];
 
 /// Why the description of a task cannot be checked for permissions.
@@ -49,8 +49,8 @@ pub fn of_task(
     let mut inherited = user;
     if let Some(executor) = executor {
         let mut message: v1::ExecutorInfo = decode(&executor.verbatim)?;
-        // The default executor has no process of its own. If it had a command, its files would be
-        // fetched as the agent's user.
+        // The default executor has no process of its own, so it needs no user. Reject it if it has
+        // a command, because that command's files would be fetched as the agent's user.
         if message.r#type != Some(executor_info::Type::Default) {
             add_user(&mut launch, Some(&executor.command), user);
         } else if message.command.is_some() {
@@ -65,8 +65,8 @@ pub fn of_task(
         inherited = executor.command.user.as_deref().unwrap_or(user);
     }
     let mut message: v1::TaskInfo = decode(&task.verbatim)?;
-    // A task of a group inherits the executor's user, unless both its message and its model specify
-    // a user.
+    // A task of a group inherits the executor's user, unless the task specifies a user both in
+    // Mesos' message and in the core's model.
     let in_message = message.command.as_ref().and_then(|own| own.user.as_ref());
     let in_model = task.command.as_ref().and_then(|own| own.user.as_ref());
     match executor {
@@ -139,7 +139,8 @@ fn add_user(launch: &mut Launch, command: Option<&CommandInfo>, framework_user: 
     launch
         .users
         .push(named.unwrap_or(framework_user).to_owned());
-    // The agent's flags decide whether the task runs as root or as the substitute, so check both.
+    // The command may name a user to use instead of root. The agent's flags decide which of the two
+    // runs the task, so require permission for both.
     if framework_user == "root"
         && let Some(instead) = command.and_then(CommandInfo::user_instead_of_root)
     {
@@ -212,7 +213,8 @@ fn add_privilege(launch: &mut Launch, is_used: bool, name: &str) {
     launch.privileges.extend(is_used.then(|| name.to_owned()));
 }
 
-/// Reads an address as the agent's fetcher does.
+/// Adds the privileges that fetching a URI requires. The URI is interpreted in the same way as by
+/// the agent's fetcher.
 fn add_uri(launch: &mut Launch, value: &str) {
     let value = value.trim_start();
     match value.split_once("://") {
@@ -236,7 +238,8 @@ fn add_volume(launch: &mut Launch, volume: &v1::Volume, has_driver: bool) {
     let is_writable = volume.mode != Some(Mode::Ro);
     match volume.host_path.as_deref() {
         Some(path) if path.starts_with('/') => add_path(launch, path, is_writable),
-        // Without a driver, a relative path is in the sandbox.
+        // A relative path needs a privilege only with a volume driver. Without a driver, the path
+        // is inside the sandbox.
         Some(_) => add_privilege(launch, has_driver, "docker.volume_driver"),
         None => {}
     }

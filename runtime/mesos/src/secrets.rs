@@ -28,7 +28,8 @@ pub fn name_of(reference: &Reference) -> String {
     }
 }
 
-/// The names of all secrets that `info` refers to. It is not changed.
+/// The names of all secrets that `info` refers to. `info` is not modified, although the visitor
+/// requires `&mut`.
 pub fn names(info: &mut impl Secrets) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     info.each(&mut |secret| names.extend(secret.reference.as_ref().map(name_of)));

@@ -86,7 +86,7 @@ impl World {
     }
 }
 
-/// Answers the only request of a connection.
+/// Reads one request from the connection and sends the response. Connections are not reused.
 fn serve(world: &World, mut stream: TcpStream) -> Option<()> {
     let mut reader = BufReader::new(stream.try_clone().ok()?);
     let mut head = String::new();

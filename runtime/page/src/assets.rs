@@ -4,10 +4,10 @@
 use crate::answer::Response;
 use std::sync::LazyLock;
 
-/// What the paths of all assets begin with.
+/// The URL prefix of all assets.
 pub const DIRECTORY: &str = "/ui/assets/";
 
-/// One file.
+/// An embedded file.
 struct Asset {
     name: &'static str,
     content_type: &'static str,
@@ -43,8 +43,8 @@ const ALL: &[Asset] = assets! {
     "times.js": SCRIPT,
 };
 
-/// The directory with a hash of all files (FNV-1a): if one changes, all have new addresses, so that
-/// a page never mixes scripts of two versions.
+/// The assets' directory, whose name contains an FNV-1a hash of all files. If any file changes, all
+/// of them get new URLs, so a page never mixes scripts from two versions.
 static CURRENT: LazyLock<String> = LazyLock::new(|| {
     let bytes = ALL
         .iter()
@@ -55,7 +55,7 @@ static CURRENT: LazyLock<String> = LazyLock::new(|| {
     format!("{DIRECTORY}{hash:016x}")
 });
 
-/// Where pages find the assets.
+/// The URL prefix under which pages load this version's assets.
 #[must_use]
 pub fn directory() -> &'static str {
     &CURRENT

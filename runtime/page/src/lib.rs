@@ -50,5 +50,6 @@ pub use answer::{
 };
 pub use percent::encoded;
 
-/// The label in which a framework announces the resources of its next task, for use by `why`.
+/// The label in which a framework announces the resources that its next task needs. `tepui why`
+/// uses it to explain why the framework is waiting.
 pub const ASKS_FOR_LABEL: &str = "tepui.asks_for";

@@ -9,7 +9,7 @@ const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'~')
     .remove(b':');
 
-/// Encodes a text for one part of a path, or for a value in a query.
+/// Percent-encodes a string for use as a path segment or a query value.
 #[must_use]
 pub fn encoded(text: &str) -> String {
     match text {

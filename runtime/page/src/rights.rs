@@ -79,7 +79,7 @@ impl Verb {
     }
 }
 
-/// What a request concerns.
+/// The object on which a permission is checked.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Object {
     /// The cluster, or any object of the kind that the verb applies to. Lists are filtered

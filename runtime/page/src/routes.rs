@@ -29,7 +29,7 @@ impl Method {
 #[derive(Clone, Copy)]
 pub struct Route {
     pub method: Method,
-    /// The path below `/ui` and `/tepui/v1`. A part `*` stands for any name.
+    /// The path relative to `/ui` and `/tepui/v1`. A `*` segment matches any name.
     pub path: &'static str,
     pub verb: Verb,
     pub(crate) object: fn(&Context<'_>) -> Object,
@@ -176,7 +176,7 @@ fn role(context: &Context<'_>) -> Object {
     Object::Role(context.name(0).to_string())
 }
 
-/// The parts of a path below `/ui` or `/tepui/v1`.
+/// Splits a path under `/ui` or `/tepui/v1` into the segments after that prefix.
 fn parts(path: &str) -> Option<Vec<&str>> {
     let below = path
         .strip_prefix("/ui")
@@ -213,7 +213,7 @@ fn names(route: &Route, parts: &[&str]) -> Option<Vec<String>> {
     Some(names)
 }
 
-/// The route of a path, with the names in it.
+/// Finds the route for a path, and returns it with the path parameters.
 #[must_use]
 pub fn find(method: Method, path: &str) -> Option<(&'static Route, Vec<String>)> {
     let parts = parts(path)?;

@@ -2,8 +2,8 @@
 
 pub use tepui_render::{is_plain, plain, symbol};
 
-/// A `tepui` command that can be pasted into a shell. Words with spaces or signs of the shell are
-/// quoted.
+/// Formats a `tepui` command that can be pasted into a shell. Words that contain spaces or shell
+/// metacharacters are quoted.
 pub fn command(words: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_=./:,@%+".contains(c);
     let mut line = String::from("tepui");
@@ -34,7 +34,8 @@ pub fn separated(number: &str) -> String {
     out
 }
 
-/// `1 task`, `1,000 tasks`. The plural of `thing` must end with an added s.
+/// Formats a count with its noun: `1 task`, `1,000 tasks`. The plural is formed by appending `s` to
+/// `thing`.
 #[must_use]
 pub fn counted(number: impl std::fmt::Display, thing: &str) -> String {
     let number = separated(&number.to_string());
@@ -59,7 +60,7 @@ pub fn shortened(text: &str, bytes: usize) -> String {
     format!("{}\u{2026}", &start[..space.unwrap_or(start.len())])
 }
 
-/// The text with a full stop, unless it ends like a sentence already.
+/// Appends a full stop to `text`, unless it already ends with sentence punctuation.
 #[must_use]
 pub fn ended(text: &str) -> String {
     let text = text.trim_end_matches([' ', ':', '\n']);
@@ -86,7 +87,8 @@ pub fn cpus(milli: i64) -> String {
     format!("{sign}{}{point}{decimals}", milli / 1000)
 }
 
-/// Thousandths of MiB in the unit that needs the fewest digits, as in `1.5 GiB`.
+/// Formats an amount given in thousandths of a MiB, in the unit that needs the fewest digits, as in
+/// `1.5 GiB`.
 #[must_use]
 pub fn mib(milli: i64) -> String {
     let mut amount = milli.max(0) as f64 / 1000.0;

@@ -1,4 +1,4 @@
-//! Points in time, as they are written in JSON and on pages.
+//! Timestamps, and their formats in JSON and on pages.
 
 use jiff::SignedDuration;
 use jiff::civil::{Date, DateTime, date};
@@ -10,7 +10,7 @@ pub const MINUTE: u64 = 60 * SECOND;
 pub const HOUR: u64 = 60 * MINUTE;
 pub const DAY: u64 = 24 * HOUR;
 
-/// The last moment of the year 9999, in milliseconds. Later ones are shown as this one.
+/// The end of the year 9999, in milliseconds. Later times are clamped to this value for display.
 const LAST: u64 = 253_402_300_799_999;
 
 const EPOCH: DateTime = date(1970, 1, 1).at(0, 0, 0, 0);
@@ -69,7 +69,8 @@ impl Moment {
     }
 }
 
-/// The milliseconds of a time of day, as in `14:06`, `14:06:41` or `14:06:41.052`.
+/// Parses a time of day, such as `14:06`, `14:06:41` or `14:06:41.052`, into milliseconds since
+/// midnight.
 #[must_use]
 pub fn clock_millis(text: &str) -> Option<u64> {
     let mut parts = text.splitn(3, ':');
@@ -101,7 +102,7 @@ impl<'de> Deserialize<'de> for Moment {
     }
 }
 
-/// A length of time in its largest unit, as in `40 s`, `6 min`, `3 h`, `12 days`.
+/// Formats a duration in its largest unit, as in `40 s`, `6 min`, `3 h` or `12 days`.
 #[must_use]
 pub fn span(millis: u64) -> String {
     match millis {
@@ -113,7 +114,7 @@ pub fn span(millis: u64) -> String {
     }
 }
 
-/// Reads a length of time, as in `90s`, `10m`, `10min`, `1h`, `2d`, `1w`.
+/// Parses a duration such as `90s`, `10m`, `10min`, `1h`, `2d` or `1w`.
 #[must_use]
 pub fn parse_span(text: &str) -> Option<u64> {
     let unit = text.find(|c: char| !c.is_ascii_digit() && c != '.')?;

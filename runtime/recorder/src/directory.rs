@@ -1,5 +1,5 @@
-//! The files of a recording, and the limits of their size. Nothing is synced: the journal needs the
-//! disk more.
+//! The files of a recording, and the limits on their size. Nothing is synced, to leave the disk's
+//! capacity for syncs to the journal.
 
 use crate::format;
 use crate::pack::Key;
@@ -11,14 +11,15 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// The recorder writes only while the file system has this much space left. Below half of it, the
-/// recorder deletes its segments too.
+/// The recorder writes only while the file system has at least this much free space. With less than
+/// half of this, the recorder also deletes its own segments.
 const RESERVED_BYTES: u64 = 1 << 30;
 
 /// The maximum number of segments. A node that restarts repeatedly creates many small ones.
 const SEGMENTS_MAX: usize = 1000;
 
-/// A quiet node begins a segment this often, so that an incident needs only a part of its history.
+/// Even a node with little activity begins a new segment this often, so that investigating an
+/// incident requires only a part of the node's history.
 const SEGMENT_AGE: Duration = Duration::from_secs(3600);
 
 const EXTENSION: &str = ".segment";
@@ -82,11 +83,11 @@ pub fn key(directory: &Path) -> io::Result<Key> {
     let path = directory.join("placeholders.key");
     let stored = fs::read(&path).ok().and_then(|bytes| bytes.try_into().ok());
     let mut bytes = stored.unwrap_or([0; 16]);
-    // A crash may have left zeros.
+    // Treat a key of all zeros as missing, because a crash may have left zeros in the file.
     if bytes == [0; 16] {
         File::open("/dev/urandom")?.read_exact(&mut bytes)?;
-        // On a full disk the key is not stored, and only this process uses it. Recording starts
-        // once there is space.
+        // Ignore errors. If the disk is full, the key is not stored and is valid only for this
+        // process. Recording starts once there is space.
         let _ = make(directory);
         let _ = fs::remove_file(&path);
         let _ = create(&path).and_then(|mut file| file.write_all(&bytes));
@@ -97,7 +98,8 @@ pub fn key(directory: &Path) -> io::Result<Key> {
 
 /// Locks the directory, because two processes would delete each other's segments.
 pub fn lock(directory: &Path) -> io::Result<Option<File>> {
-    // The first write reports a directory that cannot be made or opened.
+    // Continue without a lock if the directory cannot be created or opened. The first write will
+    // report that error.
     let Ok(file) = make(directory).and_then(|()| File::open(directory)) else {
         return Ok(None);
     };
@@ -136,7 +138,7 @@ pub struct Directory {
     pub(crate) reserved: u64,
     segments: VecDeque<Listed>,
     open: Option<Open>,
-    /// The reason for the gap, which is logged only once.
+    /// Why recording is currently interrupted. It is kept so that each reason is logged only once.
     gap_reason: String,
 }
 
@@ -160,8 +162,9 @@ impl Directory {
         self.segments.back().map_or(0, |segment| segment.bytes)
     }
 
-    /// Whether to start a new segment. Copying the state is costly, so this happens only after
-    /// steps of four times its size, if the size of the recording allows that.
+    /// Whether to start a new segment. Each segment begins with a copy of the node's state, which
+    /// is costly. So a segment must first hold steps of four times the state's size, or of a third
+    /// of the recording's size limit if that is less.
     pub fn is_segment_full(&self) -> bool {
         self.open.as_ref().is_some_and(|open| {
             let state = open.state_bytes.unwrap_or(0);
@@ -175,7 +178,7 @@ impl Directory {
     /// deleted.
     pub fn has_space(&mut self) -> bool {
         let Ok(disk) = rustix::fs::statvfs(&self.path) else {
-            // The next write reports what is wrong.
+            // Assume that there is space. If the directory is unusable, the next write reports it.
             return true;
         };
         let free = disk.f_bavail.saturating_mul(disk.f_frsize);
@@ -264,7 +267,8 @@ impl Directory {
         }
         if let (Some(open), Some(segment)) = (&mut self.open, self.segments.back_mut()) {
             if let Err(error) = open.file.write_all(frame) {
-                // The reason for the end must follow a whole frame.
+                // Remove the partly written frame, so that the `END` frame with the reason follows
+                // a complete frame.
                 let _ = open.file.set_len(segment.bytes);
                 let _ = io::Seek::seek(&mut open.file, io::SeekFrom::End(0));
                 return Err(format!("cannot write: {error}"));
@@ -274,7 +278,8 @@ impl Directory {
         Ok(())
     }
 
-    /// Ends the open segment with a gap.
+    /// Closes the open segment with the reason `why`. The recording has a gap until the next
+    /// segment begins.
     pub fn give_up(&mut self, why: &str) {
         if self.gap_reason != why {
             tracing::warn!("the flight recorder pauses: {why}");
@@ -288,7 +293,7 @@ impl Directory {
             return;
         };
         let frame = format::frame(format::END, why.as_bytes());
-        // Errors are ignored: a segment is readable without its end.
+        // Errors are ignored: a segment is readable without its `END` frame.
         if open.state_bytes.is_some()
             && let Some(segment) = self.segments.back_mut()
         {

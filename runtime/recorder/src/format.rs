@@ -1,29 +1,31 @@
-//! The stable part of a recording. Every later release reads it, so only add to it: readers skip
-//! unknown kinds of frames and unknown fields of JSON.
+//! The stable part of a recording's format. Every later release must read it, so only add to it:
+//! readers skip unknown kinds of frames and unknown JSON fields.
 //!
-//! A file is a row of frames. Each has 16 bytes and a payload: `TPR`, its kind, the length of the
-//! payload, the CRC-32 of the payload, and the CRC-32 of these 12 bytes. Numbers are little-endian.
-//! A [`HEADER`] begins a segment, so the segments of an incident are simply joined.
+//! A file is a sequence of frames. Each has a 16-byte prefix and a payload. The prefix consists of
+//! `TPR`, the frame's kind, the length of the payload, the CRC-32 of the payload, and the CRC-32 of
+//! these first 12 bytes. Numbers are little-endian. Each segment begins with a [`HEADER`] frame, so
+//! the segments of an incident can simply be concatenated.
 
 use serde::{Deserialize, Serialize};
 use std::io::{self, Read};
 
 /// A [`Header`] in JSON.
 pub const HEADER: u8 = b'H';
-/// A piece of the packed state. An empty one follows the last piece.
+/// A piece of the node's packed state. An empty `STATE` frame follows the last piece.
 pub const STATE: u8 = b'S';
-/// Whole packed steps.
+/// One or more complete packed steps.
 pub const STEPS: u8 = b'I';
-/// A [`Stretch`] in JSON, about the steps of the frame before it.
+/// A [`Stretch`] in JSON, which describes the steps in the preceding frame.
 pub const STRETCH: u8 = b'P';
-/// Text that says why the segment ends. A segment of a process that was killed has none.
+/// Text that says why the segment ends. This frame is missing if the process was killed.
 pub const END: u8 = b'E';
 
-/// The payloads of an [`END`] frame that is not followed by a gap.
+/// The two payloads of an [`END`] frame that do not indicate a gap in the recording.
 pub const CONTINUED: &str = "continued";
 pub const STOPPED: &str = "stopped";
 
-/// The gauges that are 1 while a node leads, and while it is registered with a leader.
+/// The names of two gauges. The first is 1 while a node leads, the second while it is registered
+/// with a leader.
 pub const LEADS: &str = "leads";
 pub const FOLLOWS: &str = "follows";
 
@@ -33,7 +35,8 @@ pub const PAYLOAD_BYTES_MAX: usize = 64 << 20;
 const MARK: &[u8; 3] = b"TPR";
 const HEAD_BYTES: usize = 16;
 
-/// Who wrote a segment. All times are milliseconds since 1970, by the clock of that host.
+/// Describes the process that wrote a segment. All times are milliseconds since 1970, by the clock
+/// of its host.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Header {
@@ -56,11 +59,12 @@ pub struct Stretch {
     /// The time of the last step.
     pub until: i64,
     pub inputs: u64,
-    /// What the node reported, with the times.
+    /// The node's log lines, each with its time.
     pub lines: Vec<(i64, String)>,
-    /// How many more lines there were.
+    /// How many further log lines were dropped.
     pub lines_dropped: u64,
-    /// Times, names and new values. Each segment begins with all of them.
+    /// Changes of gauges: the time, the gauge's name and its new value. The current values of all
+    /// gauges are recorded at the start of each segment.
     pub gauges: Vec<(i64, String, u64)>,
 }
 
@@ -115,7 +119,8 @@ pub fn read_frame(source: &mut dyn Read) -> io::Result<(Next, u64)> {
     Ok((next, size as u64))
 }
 
-/// After a power failure, a file may end with zeros in place of its last blocks.
+/// Decides whether an invalid frame means that the file was cut off or that it is damaged. After a
+/// power failure, a file may end with zeros in place of its last blocks, which counts as cut off.
 fn cut_or_damaged(invalid: &[u8], rest: &mut dyn Read) -> io::Result<Next> {
     let mut block = [0; 4096];
     let zeros = [0; 4096];

@@ -1,26 +1,30 @@
-//! Which values become placeholders.
+//! Decides which values a recording hides by replacing them with placeholders.
 //!
-//! All byte values do, wherever they are. Strings do if [`of_field`] lists their field; a test
-//! fails for each new string field until it has been reviewed. A placeholder has the length of its
-//! value, because sizes affect batches and limits. Equal values have equal placeholders.
+//! All byte strings are hidden, wherever they occur. Text is hidden if [`of_field`] lists its
+//! field; a test fails for each new string field until it has been reviewed. A placeholder has the
+//! same length as its value, because sizes affect batches and limits. Equal values get equal
+//! placeholders.
 
 use std::borrow::Cow;
 use std::hash::Hasher;
 use tepui_core::rng::{SplitMix64, mix};
 use tepui_mesos::{protobuf, v1};
 
-/// How many bytes of a placeholder identify its value. The rest is [`FILLER`].
+/// The length of a token, the start of a placeholder that identifies its value. The rest of the
+/// placeholder is [`FILLER`].
 pub const TOKEN_BYTES: usize = 8;
 pub const FILLER: u8 = b'*';
 
-/// Up to this length, different visible values have different tokens. A hash cut to two characters
-/// would make one change in 1,024 look like none, and the replay would then decide otherwise.
+/// Values of visible ASCII characters up to this length are permuted instead of hashed, so that
+/// different values never get the same token. With a hash cut to two characters, one change in
+/// 1,024 would look like no change, and the replay would diverge.
 const PERMUTED_BYTES_MAX: usize = 5;
 
-/// Only this many bytes of a value count for its token, which bounds the time on the node's thread.
+/// Only this many bytes of a value are hashed for its token, which limits the time spent on the
+/// node's thread.
 const HASHED_BYTES_MAX: usize = 64 << 10;
 
-/// What is hidden in a value, besides its bytes.
+/// Which parts of a value are hidden, in addition to byte strings, which always are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hidden {
     Nothing,
@@ -29,19 +33,23 @@ pub enum Hidden {
     Values,
     /// Like `Values`, except for the string `true`, which enables features.
     Labels,
-    /// One value of `Labels`.
+    /// The value of a single label in `Labels`.
     Label,
-    /// A string that is rejected if it contains certain characters.
+    /// A URI. Nodes reject URIs with certain characters, so the placeholder for such a URI is
+    /// invalid too.
     Uri,
     /// Only the logins in URLs.
     Logins,
-    /// Only what a message quotes from a definition: see [`without_quotes`].
+    /// Only the values that an error message quotes from an app's or job's definition: see
+    /// [`without_quotes`].
     Quotes,
     /// Only the query of a path.
     Query,
-    /// An encoded status. In the recording of a scheduler, [`addresses_only`] replaces it.
+    /// An encoded task status. In a scheduler's recording, it is replaced by the result of
+    /// [`addresses_only`].
     Status,
-    /// Digests of the log. With them, a guess about the bytes of a record could be verified.
+    /// Digests of the replicated log. They are hidden because they would let a reader verify a
+    /// guess about a record's contents.
     Digests,
     /// Strings that the node derives from hidden values. Checksums leave them out.
     Derived,
@@ -53,7 +61,8 @@ pub fn of_field(owner: &str, field: &str) -> Hidden {
     // Match on bytes: they compile to a decision tree, while string patterns compile to a chain of
     // comparisons.
     match (field.as_bytes(), owner.as_bytes()) {
-        // The arguments of a job's run are a part of its task's id.
+        // The arguments of a job's run are also part of its task's ID, which is not hidden. So hide
+        // only the logins in them.
         (b"arguments", b"Run") => Hidden::Logins,
         (b"uri", _) => Hidden::Uri,
         (b"environment" | b"env" | b"parameters", _) => Hidden::Values,
@@ -63,14 +72,14 @@ pub fn of_field(owner: &str, field: &str) -> Hidden {
         | (b"value", b"CommandInfo" | b"Label")
         | (b"command", b"HealthCheck" | b"Job")
         | (b"note", b"Token")
-        // These may quote a definition.
+        // These error messages may quote an app's or job's definition.
         | (b"message", b"Problem")
         | (b"why", b"Invalid") => Hidden::Texts,
         (b"message" | b"why" | b"cause" | b"failure" | b"last_failure_cause", _) => Hidden::Quotes,
         (b"path", b"HealthCheck" | b"ReadinessCheck" | b"Probe") => Hidden::Query,
         (b"verbatim", b"TaskStatus") => Hidden::Status,
         (b"digest" | b"digests", _) | (b"taking", b"Compaction") => Hidden::Digests,
-        // The name of a command's executor has the beginning of the command.
+        // The name of a command executor contains the beginning of the command.
         (b"name", b"ExecutorInfo") | (b"state", b"Snapshot") | (b"bytes", b"SnapshotChunk") => {
             Hidden::Derived
         }
@@ -81,7 +90,7 @@ pub fn of_field(owner: &str, field: &str) -> Hidden {
 /// Whether the strings in the single unnamed field of a variant are hidden.
 #[inline]
 pub fn is_variant_hidden(owner: &str, variant: &str) -> bool {
-    // These have the URL of a callback.
+    // These variants contain the URL of a callback.
     matches!(
         (variant.as_bytes(), owner.as_bytes()),
         (b"Subscribe" | b"Unsubscribe", b"Request")
@@ -102,8 +111,9 @@ pub fn without_logins(text: &str) -> Vec<u8> {
     bytes
 }
 
-/// What precedes and follows a hidden value in the messages of agents. In Mesos' protocol such a
-/// message is one string, so no type can mark the value.
+/// Pairs of markers that precede and follow a hidden value in agents' error messages. In Mesos'
+/// protocol such a message is a single string, so the value can only be found by its surrounding
+/// text.
 const QUOTES: [(&str, &str); 4] = [
     ("Failed to fetch '", "': "),
     ("cannot run ", " "),
@@ -112,8 +122,9 @@ const QUOTES: [(&str, &str); 4] = [
     ("://", " "),
 ];
 
-/// `text` with filler for the values that it quotes. Nodes shorten messages, so each character
-/// keeps its size, and depends only on those before it.
+/// `text` with filler in place of the values that it quotes. Nodes truncate messages, and
+/// truncating must give the same result before and after hiding. So each character keeps its size
+/// in bytes, and its replacement depends only on the characters before it.
 pub fn without_quotes(text: &str) -> Cow<'_, str> {
     if text.is_empty() || !QUOTES.iter().any(|(start, _)| text.contains(start)) {
         return Cow::Borrowed(text);
@@ -134,7 +145,8 @@ pub fn without_quotes(text: &str) -> Cow<'_, str> {
     Cow::Owned(masked)
 }
 
-/// `path` with a placeholder for its query. Characters for which a path is refused stay.
+/// `path` with a placeholder for its query. Characters other than visible ASCII are kept, so that a
+/// path that was rejected because of them is rejected in the replay too.
 pub fn without_query(path: &str, key: Key) -> Vec<u8> {
     let (start, query) = path.split_at(path.find('?').map_or(path.len(), |at| at + 1));
     let token = key.token(query.as_bytes()).into_iter();
@@ -161,7 +173,7 @@ pub fn addresses_only(status: &[u8]) -> Vec<u8> {
         ..v1::ContainerStatus::default()
     };
     protobuf::encode(&v1::TaskStatus {
-        // These two are required.
+        // The message cannot be decoded without the task's ID and state.
         task_id: status.task_id,
         state: status.state,
         container_status: Some(container.into()),
@@ -170,8 +182,8 @@ pub fn addresses_only(status: &[u8]) -> Vec<u8> {
     })
 }
 
-/// The secret from which tokens are made. It never leaves its host, so that a reader of a recording
-/// cannot verify a guess.
+/// The secret key from which the tokens in placeholders are derived. It never leaves its host, so
+/// that a reader of a recording cannot verify a guess about a hidden value.
 #[derive(Clone, Copy, Debug)]
 pub struct Key(pub [u64; 2]);
 
@@ -193,8 +205,9 @@ impl Key {
     pub(crate) fn token(self, value: &[u8]) -> [u8; TOKEN_BYTES] {
         const SIGNS: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
         if let [sign @ b'!'..=b'~'] = value {
-            // A single character has no others to depend on, and a plain shift would reveal the
-            // distances between values. So shuffle.
+            // `permuted` shifts each character by a hash of the others. For a single character that
+            // would be a constant shift, which reveals the distances between values. So use a keyed
+            // shuffle of the alphabet.
             let order = SplitMix64::new(self.hash(1, &[])).shuffled(94);
             return [b'!' + order[usize::from(sign - b'!')] as u8; TOKEN_BYTES];
         }
@@ -211,7 +224,8 @@ impl Key {
         hash.to_le_bytes().map(|byte| SIGNS[usize::from(byte % 32)])
     }
 
-    /// Shifts each character by a hash of the others. Each shift can be undone, so none collides.
+    /// Shifts each character by a hash of the other characters. Each shift is reversible, so
+    /// different values never give the same result.
     fn permuted(self, value: &[u8]) -> [u8; TOKEN_BYTES] {
         let mut token = [FILLER; TOKEN_BYTES];
         token[..value.len()].copy_from_slice(value);

@@ -1,5 +1,5 @@
-//! The routes from which an incident is gathered. Like all below `/debug`, they are for
-//! administrators.
+//! The routes from which recordings are downloaded after an incident. Like all routes below
+//! `/debug`, they are for administrators only.
 
 use crate::directory::{Listed, list};
 use axum::extract::{Path, State};
@@ -12,12 +12,13 @@ use std::path::PathBuf;
 use tepui_node::http::Routes;
 use tepui_node::http::reply;
 
-/// Lists the segments. `ROUTE/NUMBER/OFFSET` has the next piece of one.
+/// Lists the segments. `ROUTE/NUMBER/OFFSET` returns a piece of segment `NUMBER`, starting at byte
+/// `OFFSET`.
 pub const ROUTE: &str = "/debug/recording";
 
 const PIECE_BYTES: u64 = 2 << 20;
 
-/// The bytes of a segment from `offset` on, but not too many.
+/// Reads a piece of limited size from a segment, starting at `offset`.
 ///
 /// # Errors
 /// If the file cannot be read.

@@ -1,4 +1,4 @@
-//! What differs between the kinds of nodes.
+//! The parts of recording that differ between masters, agents and schedulers.
 
 use crate::pack::{Packed, Packer};
 use crate::tape::{check, through};
@@ -16,10 +16,11 @@ use tepui_core::wire::Format;
 
 /// A state machine that can be recorded.
 ///
-/// The methods for each step are `#[inline]`, so that they are optimised for speed with their
-/// caller. All others are compiled here, for size.
+/// The methods that run for every step are `#[inline]`, so that they are compiled with their
+/// caller, which is optimized for speed. All other methods are compiled in this package, which is
+/// optimized for size.
 pub trait Recorded: Machine<Input: Serialize> + Clone + Send + 'static {
-    /// The gauge that [`Recorded::is_active`] sets.
+    /// The name of the gauge that records the result of [`Recorded::is_active`].
     const ACTIVE: &'static str;
 
     /// A scheduler builds its state from opaque bytes in the step in which it becomes active. That
@@ -28,13 +29,13 @@ pub trait Recorded: Machine<Input: Serialize> + Clone + Send + 'static {
 
     fn pack(&self, to: &mut Packer) -> Packed;
 
-    /// Packs what the checksum of an effect covers.
+    /// Packs the parts of an effect that its checksum covers.
     fn pack_effect(effect: &Self::Effect, to: &mut Packer) -> Packed;
 
     /// The line that a replay displays for an effect.
     fn line(effect: &Self::Effect) -> Option<&dyn ToString>;
 
-    /// Whether the node leads, or an agent is registered.
+    /// Whether the node leads or, for an agent, whether it is registered.
     fn is_active(&self) -> bool;
 
     /// Counts of tasks and agents. Their sum predicts the size of the state.
@@ -164,7 +165,8 @@ where
     }
 }
 
-/// Makes a master pass all that it computes from opaque bytes through the tape.
+/// Routes everything that a master computes from opaque bytes through the tape, which records the
+/// results. A replay sees only placeholders for those bytes, and cannot compute the results itself.
 pub fn read_through_tape(master: &mut MasterNode) {
     master.read_opaque_bytes_with(&Taped);
     master.read_launches_with(|task, executor, user| {
@@ -186,7 +188,8 @@ impl Opaque for Taped {
     fn record(&self, encoded: Arc<[u8]>) -> Arc<[u8]> {
         let batch = || Direct.batch(&encoded, &Format::PRESENT);
         check(batch, "it stores other operations in the registry");
-        // Other masters may send the record back, and then both must be the same placeholder.
+        // Record the encoded log record on the tape. Other masters may later send the same record
+        // to this one, and in a replay both copies must be the same placeholder.
         through(|| Value(encoded)).0
     }
 

@@ -1,7 +1,7 @@
-//! Encodes states, inputs and effects, with placeholders for all that is hidden.
+//! Encodes states, inputs and effects, with placeholders for all hidden values.
 //!
-//! Unlike [`tepui_core::wire`], it needs no lengths of structs, because only the same build reads
-//! it. So a large state goes to the disk piece by piece.
+//! Unlike [`tepui_core::wire`], this encoding does not prefix structs with their lengths, because
+//! only the same build reads it. So a large state can be written to disk piece by piece.
 
 use crate::directory::Directory;
 use crate::format;
@@ -33,20 +33,23 @@ impl ser::Error for Refused {
 
 pub type Packed = Result<(), Refused>;
 
-/// The only serializer of the recorder, so that each type is compiled for it once.
+/// The recorder's serializer. There is only this one, so that each type's serialization code is
+/// compiled only once for the recorder.
 #[derive(Debug)]
 pub struct Packer {
     pub(crate) bytes: Vec<u8>,
-    /// `None` in a replay, whose hidden values are placeholders already.
+    /// The key from which placeholders are derived. `None` in a replay, where hidden values are
+    /// already placeholders.
     pub(crate) key: Option<Key>,
     hidden: Hidden,
-    /// Whether the value is an element of a list. A list of `u8` counts as bytes.
+    /// Whether the current value is an element of a list. This is how a list of `u8` is recognized
+    /// as a byte string.
     is_listed: bool,
     is_checksum: bool,
     /// Whether checksums leave out all that is hidden.
     omits_hidden: bool,
     pub(crate) is_scheduler: bool,
-    /// Takes the pieces of a state.
+    /// Where the pieces of a state are written while it is being packed.
     pub(crate) directory: Option<Box<Directory>>,
 }
 
@@ -78,7 +81,8 @@ impl Packer {
     pub fn checksum(&mut self, pack: impl FnOnce(&mut Packer) -> Packed) -> u32 {
         let start = self.bytes.len();
         self.is_checksum = true;
-        // A value that cannot be encoded fails at the same place in the replay.
+        // Ignore a failure. A value that cannot be encoded fails at the same place in the replay,
+        // so the checksums still match.
         let _ = pack(self);
         (self.is_checksum, self.omits_hidden) = (false, false);
         let checksum = quick_hash(&self.bytes[start..]) as u32;
@@ -100,7 +104,8 @@ impl Packer {
         self.bytes.push(value as u8);
     }
 
-    /// The lowest bit of the length marks a placeholder, of which only the token is stored.
+    /// Writes a placeholder for `value`: only its length and its token. The lowest bit of the
+    /// length field marks it as a placeholder.
     #[inline]
     fn placeholder(&mut self, value: &[u8]) {
         if self.omits_hidden || self.is_checksum && self.hidden == Hidden::Derived {
@@ -135,7 +140,8 @@ impl Packer {
             },
             _ if self.omits_hidden => {}
             Hidden::Label if text == "true" => self.plain(text.as_bytes()),
-            // Definitions with these are refused, and the replay must refuse them too.
+            // Nodes reject definitions with blank strings, NUL bytes or forbidden URI characters.
+            // Keep such strings invalid, so that the replay rejects them too.
             _ if text.trim().is_empty() => self.plain(text.as_bytes()),
             _ if text.contains('\0') => self.plain(&vec![0; text.len()]),
             Hidden::Uri if text.contains(is_forbidden) => self.plain(&vec![b'^'; text.len()]),
@@ -145,7 +151,8 @@ impl Packer {
 
     #[inline]
     fn count(&mut self, count: Option<usize>) -> Packed {
-        // The number of a command's arguments may depend on the spaces in a hidden text.
+        // Leave the length of a hidden list out of the checksum. The number of a command's
+        // arguments may depend on the spaces in hidden text, which a replay does not have.
         if !(self.omits_hidden && self.hidden == Hidden::Texts) {
             self.number(count.ok_or(Refused)? as u64);
         }
@@ -316,7 +323,8 @@ impl<'a> ser::Serializer for &'a mut Packer {
 
     #[inline]
     fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: Name, value: &T) -> Packed {
-        // A digest is a plain number. This one is a position beside it.
+        // Do not hide this value. Digests are plain numbers, so a newtype next to one is a log
+        // position.
         if self.hidden == Hidden::Digests {
             self.hidden = Hidden::Nothing;
         }

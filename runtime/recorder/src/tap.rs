@@ -1,7 +1,8 @@
 //! The recorder's work on the node's thread. It never waits for the disk.
 //!
-//! A step is the packed time and input, the tape and the checksums of the effects (each after its
-//! number of bytes), and an [`Ending`].
+//! A step records the handling of one input. It consists of the packed time and input, the tape,
+//! the checksums of the effects, and an [`Ending`]. The tape and the checksums are each preceded by
+//! their length in bytes.
 
 use crate::Recording;
 use crate::format::Stretch;
@@ -26,10 +27,10 @@ const BUFFER_BYTES: usize = 1 << 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Ending {
     Whole,
-    /// An effect has ended the node. Later effects are not recorded.
+    /// An effect stopped the node. Later effects are not recorded.
     Halted,
     Panicked,
-    /// See [`Recorded::IS_SCHEDULER`].
+    /// A scheduler restored its state in this step. See [`Recorded::IS_SCHEDULER`].
     Restored,
 }
 
@@ -63,17 +64,18 @@ impl<P> Tapped<P> {
 #[derive(Debug)]
 struct Tap {
     writer: Writer,
-    /// The packer of the open segment. `None` during a gap.
+    /// The packer of the open segment. `None` while recording is interrupted.
     packer: Option<Packer>,
     now: Now,
-    /// How the current step has ended so far. `Some` only during a recorded step.
+    /// The ending that the current step will be recorded with, unless it changes. `Some` only
+    /// during a recorded step.
     ending: Option<Ending>,
     checksums: Vec<u8>,
     stretch: Stretch,
     second_ends: Time,
     lines_left: u32,
     was_active: bool,
-    /// The values that the segment has last recorded.
+    /// This field and `gauges` hold the values that were last recorded in the current segment.
     is_active: Option<bool>,
     gauges: Vec<(&'static str, usize)>,
 }
@@ -120,7 +122,8 @@ impl Tap {
         }
     }
 
-    /// Passes the step to the writer, if there is one. Returns whether the writer needs the state.
+    /// Passes the current step, if any, to the writer. Returns whether the writer needs a copy of
+    /// the state to begin a new segment.
     #[inline]
     fn end_step(&mut self) -> bool {
         let (Some(ending), Some(packer)) = (self.ending.take(), &mut self.packer) else {
@@ -143,8 +146,8 @@ impl Tap {
         needs_state
     }
 
-    /// Copies the state. The copy shares all descriptions with the original, and exists only until
-    /// the writer has packed it.
+    /// Begins a segment with a copy of the node's state. The copy shares the descriptions of tasks
+    /// and other objects with the original, and exists only until the writer has packed it.
     fn begin_segment<M: Recorded>(&mut self, machine: &M) {
         let things = machine.gauges().iter().map(|(_, count)| *count).sum();
         if !self.writer.may_fit(things) {
@@ -164,7 +167,8 @@ impl Tap {
 
 impl Drop for Tap {
     fn drop(&mut self) {
-        // Only a panic ends a node within a step, and that step is the most valuable one.
+        // A step is still open only if the node panicked in it. Record that step, because it is the
+        // most useful one for debugging.
         if let Some(ending) = &mut self.ending {
             *ending = Ending::Panicked;
             self.add_line(&"panicked");

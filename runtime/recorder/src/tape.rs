@@ -1,8 +1,8 @@
-//! Results that a node computes from hidden values during one step. The recorder stores them with
-//! the input, and a replay returns them in the same order.
+//! The tape: results that a node computes from hidden values during one step. The recorder stores
+//! them with the input, and a replay returns them in the same order.
 //!
-//! The state machine gets no argument for this. A step runs on one thread from its beginning to its
-//! end, so the tape belongs to the thread.
+//! The tape is thread-local instead of being passed to the state machine. This works because a step
+//! runs on one thread from start to finish.
 
 use crate::pack::{Key, Packer};
 use crate::unpack::Unpacker;

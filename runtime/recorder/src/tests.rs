@@ -81,7 +81,8 @@ fn placeholders_keep_lengths_and_equality_and_depend_on_the_key() {
     assert_eq!((&*a.0, a.1.len(), &a.1), ("A", 12, &b.1));
     assert_ne!(a.1, c.1);
     assert_ne!(hidden, again(&command, Some(Key([1, 3]))));
-    // So a replay computes the checksums that the node has computed.
+    // Packing the placeholders without a key, as a replay does, gives the same checksum as packing
+    // the original values with the key.
     let checksum = |value: &CommandInfo, key| Packer::new(key).checksum(|to| to.pack(value));
     assert_eq!(checksum(&command, key), checksum(&hidden, None));
     assert_ne!(checksum(&command, key), checksum(&command, None));

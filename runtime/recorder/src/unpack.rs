@@ -1,12 +1,13 @@
-//! Decodes what [`crate::pack`] has encoded. Placeholders get the lengths of their values back.
+//! Decodes what [`crate::pack`] has encoded. Placeholders are padded back to the lengths of the
+//! values that they replace.
 
 use crate::hidden::{FILLER, TOKEN_BYTES};
 use serde::de::value::U32Deserializer;
 use serde::de::{self, DeserializeOwned, DeserializeSeed, Visitor};
 use std::fmt;
 
-/// The most memory that the placeholders of one value may take. A master stores at most 1 GiB for
-/// schedulers, and has it in its registry and in up to four snapshots.
+/// The maximum memory for the expanded placeholders in one value. A master stores at most 1 GiB for
+/// schedulers, and holds that data in its registry and in up to four snapshots.
 const FILLED_BYTES_MAX: u64 = 6 << 30;
 
 /// The bytes are not what this build writes.
@@ -92,7 +93,8 @@ impl Unpacker {
         Ok((value >> 1) as i64 ^ -((value & 1) as i64))
     }
 
-    /// Each element takes at least one byte, so that a wrong number cannot cause a long loop.
+    /// Reads the number of elements in a list. Each element takes at least one byte, so a count
+    /// above the remaining bytes is rejected, and a corrupt count cannot cause a long loop.
     fn count(&mut self) -> Read<usize> {
         let count = self.number()? as usize;
         let fits = count <= self.bytes.len() - self.at;

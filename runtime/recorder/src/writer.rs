@@ -1,4 +1,5 @@
-//! The recorder's thread, and the bounded queue to it. The thread holds the lock only to swap.
+//! The recorder's thread, and the bounded queue that feeds it. The thread holds the queue's lock
+//! only briefly, to take the queued items, and never while it writes.
 
 use crate::Recording;
 use crate::directory::{self, Directory};
@@ -11,7 +12,8 @@ use std::time::{Duration, Instant, SystemTime};
 /// How many bytes of steps may wait for the disk. It is below the largest payload of a frame.
 const QUEUED_BYTES_MAX: usize = 32 << 20;
 
-/// Steps are written when this many bytes wait, or after this time. A killed process loses them.
+/// Queued steps are written once they reach this many bytes, or after the interval below. If the
+/// process is killed, the steps that are still queued are lost.
 const WRITE_AT_BYTES: usize = 256 << 10;
 const WRITE_EVERY: Duration = Duration::from_millis(200);
 
@@ -21,14 +23,17 @@ const LAST_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The minimum size of one task or agent in a packed state.
 const OBJECT_BYTES: u64 = 256;
 
-/// After a gap, the next state is copied only after this many times the work for the last one.
+/// After a gap in the recording, the pause before the state is copied again is at least this many
+/// times as long as the previous copy took.
 const RETRY_FACTOR: u32 = 50;
 const RETRY_AFTER_MIN: Duration = Duration::from_secs(1);
 
-/// Each copy pauses the node. While none can be written, the time between them doubles up to this.
+/// Each copy of the state pauses the node. While writing the copies keeps failing, the pause
+/// between attempts doubles, up to this limit.
 const RETRY_AFTER_FAILURES: Duration = Duration::from_secs(300);
 
-/// The time until the next copy of the state, after one that took `work`.
+/// The pause before the state is copied again. `before` is the previous pause, `work` is how long
+/// the previous copy took, and `is_written` is whether that copy reached the disk.
 pub fn retry_after(before: Duration, work: Duration, is_written: bool) -> Duration {
     let least = match is_written {
         true => RETRY_AFTER_MIN,
@@ -50,7 +55,7 @@ enum Item {
 struct Queue {
     items: Vec<Item>,
     bytes: usize,
-    /// Whether further steps continue a segment.
+    /// Whether a segment is open, so that further steps can be queued.
     is_open: bool,
     needs_state: bool,
     is_stopping: bool,
@@ -123,7 +128,9 @@ impl Writer {
         self.shared.queue.lock().needs_state
     }
 
-    /// Queues a step and empties `news`. Returns whether it was taken, and [`Self::needs_state`].
+    /// Queues a packed step, and moves the step's log lines and gauge changes from `news` into the
+    /// queue. Returns whether the step was queued, and [`Self::needs_state`]. Nothing is queued
+    /// while no segment is open.
     #[inline]
     pub fn add(&self, step: &[u8], news: &mut Stretch) -> (bool, bool) {
         let queue = &mut *self.shared.queue.lock();
@@ -159,7 +166,8 @@ impl Writer {
         self.shared.queue.lock().interrupt(why);
     }
 
-    /// Whether a state with this many tasks and agents may fit. If not, a gap begins.
+    /// Whether a state with this many tasks and agents could fit within the recording's size limit.
+    /// If not, recording is interrupted.
     pub fn may_fit(&self, things: usize) -> bool {
         let fits = things as u64 * OBJECT_BYTES <= directory::state_bytes_max(self.size);
         if !fits {
@@ -244,7 +252,8 @@ fn run(shared: &Shared, mut packer: Packer, mut header: Header) {
             false => retry_at <= Instant::now() && directory.has_space(),
         };
         let mut queue = shared.queue.lock();
-        // The node may have begun the next segment meanwhile.
+        // Do not update the flags if the node has queued the start of a new segment meanwhile: they
+        // already refer to that segment.
         if !queue
             .items
             .iter()

@@ -22,7 +22,7 @@ impl Hints {
         self.0.lock().add(text);
     }
 
-    /// Runs a reader that adds hints.
+    /// Runs a parser, and collects the hints that it produces.
     pub fn collect<T>(&self, read: impl FnOnce(&mut tepui_formats::Hints) -> T) -> T {
         read(&mut self.0.lock())
     }
@@ -38,7 +38,7 @@ impl Hints {
         }
     }
 
-    /// Adds the first hints to `answer`, in the form of RFC 7234.
+    /// Adds as many hints as fit to `answer`, as `Warning` headers in the format of RFC 7234.
     pub fn add_to(&self, answer: &mut Response) {
         let mut room = HEADERS_BYTES_MAX;
         for hint in self.list() {

@@ -18,16 +18,17 @@ use tepui_recorder::{Recording, Tapped};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
-/// How many calls may wait for the master. One step may launch or kill all tasks of a cluster.
+/// The maximum number of calls queued for the master. It is large because one step may launch or
+/// kill all tasks of a cluster.
 const CALLS_QUEUED_MAX: usize = 1 << 21;
 
-/// How many messages of the master are handled before the next command of a client.
+/// The maximum number of messages from the master that are handled before the next client command.
 const MESSAGES_AT_ONCE_MAX: usize = 256;
 
-/// At the end, how long to wait until the last messages have reached the master.
+/// How long to wait at shutdown for the last messages to reach the master.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A logic that an instance can host and record.
+/// A scheduler that can run in an instance, and whose inputs the flight recorder can record.
 pub trait HostedRecordable: Hosted + Recordable<Request: serde::Serialize> + Clone {}
 
 impl<L: Hosted + Recordable<Request: serde::Serialize> + Clone> HostedRecordable for L {}
@@ -41,7 +42,8 @@ pub struct InstanceLoop<L: Hosted> {
 }
 
 impl<L: HostedRecordable> InstanceLoop<L> {
-    /// A loop that connects to `masters`, and serves the handles of `owner`.
+    /// Creates a loop that connects to `masters`, and handles the commands that arrive through
+    /// `owner`.
     #[must_use]
     pub fn new(
         machine: ReplicatedNode<L>,
@@ -138,10 +140,11 @@ impl<L: HostedRecordable> InstanceLoop<L> {
             (Command::Prepare { prepare, answer }, Some(logic)) => match prepare(logic, now) {
                 Ok(request) => {
                     self.node.ports_mut().ports.answers.insert(id, answer);
-                    // The step gets the time for which the request was prepared.
+                    // Handle the request with the same timestamp that was used to prepare it.
                     return self.node.handle(now, Input::Request { id, request });
                 }
-                // A refusal reveals state, so it waits for pending writes, like a read.
+                // A refusal can reveal state that is not stored yet, so delay it until pending
+                // writes are stored, like a read.
                 Err(refusal) => {
                     let refusals = &mut self.node.ports_mut().ports.refusals;
                     refusals.insert(id, (answer, refusal));
@@ -174,7 +177,7 @@ impl<L: HostedRecordable> InstanceLoop<L> {
 
 type Answer<L> = oneshot::Sender<Result<<L as Replicated>::Answer, Unavailable>>;
 
-/// A change of the leader, or an output.
+/// An update for subscribers: a change of leader, or a scheduler output.
 enum Publication<O> {
     Leader {
         address: Option<String>,
@@ -194,7 +197,8 @@ struct InstancePorts<L: Hosted> {
     answers: HashMap<u64, Answer<L>>,
     reads: HashMap<u64, Release>,
     refusals: HashMap<u64, (Answer<L>, L::Answer)>,
-    /// Held until [`Ports::observe`], which has access to the term.
+    /// Updates for subscribers. They are held until [`Ports::observe`], which has access to the
+    /// current term.
     to_publish: Vec<Publication<L::Output>>,
     is_subscribed: bool,
     oldest_version: Option<u16>,
@@ -248,7 +252,8 @@ impl<L: Hosted> Ports<ReplicatedNode<L>> for InstancePorts<L> {
         let driver = node.driver();
         let describe = |status: &mut Status| {
             status.framework_id = node.framework_id().map(ToString::to_string);
-            // Only the leader's driver is subscribed, so only it has the master's own address.
+            // Only the leading instance subscribes to the master, so only it learns the address
+            // that the master reports for itself.
             let subscribed = if driver.is_subscribed() {
                 driver.master().map(|master| master.address.clone())
             } else {

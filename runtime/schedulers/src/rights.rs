@@ -5,7 +5,7 @@ use tepui_mesos::launch;
 use tepui_node::access::Caller;
 use tepui_workload::{ContainerKind, DefaultUser, TaskSpec};
 
-/// The end of the labels that name a secret with a certificate, as in `HAPROXY_0_TLS_SECRET`.
+/// The suffix of labels that name the secret with a TLS certificate, as in `HAPROXY_0_TLS_SECRET`.
 pub const TLS_SECRET: &str = "_TLS_SECRET";
 
 pub fn is_tls_label(key: &str) -> bool {
@@ -16,10 +16,11 @@ pub fn secret_name(label: &str) -> &str {
     label.strip_prefix('/').unwrap_or(label)
 }
 
-/// Checks the users, privileges, host paths and secrets of the tasks of an app or a job.
+/// Checks that the caller may use the users, privileges, host paths and secrets that the tasks of
+/// an app or job request.
 ///
 /// # Errors
-/// The sentence for the caller.
+/// If a permission is missing. The message is meant for the caller.
 pub(crate) fn may_launch(
     caller: &Caller,
     object: &Object<'_>,
@@ -37,7 +38,8 @@ pub(crate) fn may_launch(
     launch
         .users
         .retain(|user| user == "root" || Some(user.as_str()) != default.name());
-    // An image chooses its own user, who can reach the host only through host paths.
+    // A task with an image runs as the image's user, and can affect the host only through host
+    // paths.
     let with_image = outline.container.as_ref().filter(|own| own.image.is_some());
     if command.user.is_none()
         && let Some(own) = with_image
@@ -50,7 +52,8 @@ pub(crate) fn may_launch(
             .into_iter()
             .collect();
     }
-    // Load balancers assume that the author of this label may use the secret, so check that here.
+    // Load balancers do not check whether the author of this label may use the secret, so check
+    // that here.
     let certificates = outline
         .labels
         .iter()

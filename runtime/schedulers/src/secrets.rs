@@ -10,7 +10,8 @@ use tepui_workload::SecretVersions;
 
 /// The pause after a failure.
 const RETRY: Duration = Duration::from_secs(1);
-/// The pause after a new list. It bounds the work while many secrets are set.
+/// The pause after receiving a new list of secrets. It limits the work when many secrets are set in
+/// quick succession.
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Starts a tokio task that follows the secrets while `instance` leads.
@@ -45,7 +46,8 @@ async fn feed<L: Hosted>(
     let mut logged = String::new();
     loop {
         let pause = match list(master, sent.as_deref()).await {
-            // A master of an earlier release responds immediately, and sends no stamp.
+            // A master of an earlier release responds immediately instead of waiting for a change,
+            // and sends no version stamp.
             Ok(list) if sent.as_ref() == Some(&list.stamp) && list.stamp.is_empty() => RETRY,
             Ok(list) if sent.as_ref() == Some(&list.stamp) => Duration::ZERO,
             Ok(List { stamp, secrets, .. }) => {

@@ -1,5 +1,5 @@
-//! Lets each leader of a scheduler store its flags and its moves, so that the masters can export
-//! them.
+//! Makes a scheduler's leader store its flags and its pending task moves, so that the masters can
+//! include them in an export of the cluster.
 
 use crate::instance::{Hosted, Instance, Leader};
 use std::collections::BTreeSet;
@@ -45,7 +45,8 @@ pub fn store_moves(instance: &Instance<Services>) {
         let mut stored_in = None;
         while instance.statuses().has_changed().is_ok() {
             if let Leader::This { term } = instance.status().leader {
-                // An export ignores the moves of a previous term.
+                // Store the moves again in each new term, even if they are unchanged, because an
+                // export ignores moves stored in a previous term.
                 if stored_in.replace(term) != Some(term) {
                     stored.clear();
                 }

@@ -1,7 +1,8 @@
 //! Compiles a Mesos ACL file to the rules of each principal.
 //!
 //! The file has one list for each action. The first entry whose principals and objects both match
-//! decides, and `permissive` decides if none does. `NONE` matches everything and allows nothing.
+//! decides, and `permissive` decides if no entry matches. An entry with the type `NONE` matches
+//! everything, and denies it.
 
 #[cfg(test)]
 mod tests;
@@ -10,7 +11,8 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use tepui_core::access::{Acls, Action, Rule, acl_covers};
 
-/// Mesos checks a second list for these actions: the user of the parent container.
+/// For these actions Mesos also checks a second list, which restricts the user of the parent
+/// container. Each item is the action and the name of that list.
 const UNDER_PARENT: [(Action, &str); 2] = [
     (
         Action::LaunchNestedContainersAsUser,
@@ -86,7 +88,8 @@ pub fn repeated(value: &Value) -> &[Value] {
     }
 }
 
-/// The key of an entry's objects, and whether they can have names.
+/// The JSON key under which an entry for `action` lists its objects, and whether those objects can
+/// be listed by name.
 fn objects_key(action: Action) -> (&'static str, bool) {
     use Action as A;
     match action {
@@ -118,7 +121,8 @@ fn objects_key(action: Action) -> (&'static str, bool) {
     }
 }
 
-/// The names that `entry[key]` matches, and whether it allows them.
+/// Parses `entry[key]`. Returns the names that it matches (`None` for all), and whether a match
+/// allows the action.
 fn entity(entry: &Value, key: &str) -> Result<(Option<Vec<String>>, bool), String> {
     let wrong = || format!(r#"needs "{key}": {{"values": ["NAME"]}}, {{"type": "ANY"}} or "NONE""#);
     let entity = Some(&entry[key])
@@ -247,7 +251,8 @@ impl AclFile {
                 rules.extend(own.iter().map(|one| rule(one.objects.clone(), one.allows)));
                 continue;
             };
-            // One action stands for both lists, so a user must be allowed by both.
+            // Tepui has a single action for Mesos' two lists, so a user is allowed only if both
+            // lists allow it.
             let lists = [own, self.entries(parent, principal)];
             let allows = |user: Option<&str>| {
                 lists.iter().all(|list| {

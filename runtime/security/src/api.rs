@@ -53,9 +53,10 @@ pub const ROTATE: &str = "/security/authority/rotate";
 pub const RETIRE: &str = "/security/authority/retire";
 /// POST [`Keys`], from master to master. It is not redirected.
 pub const KEYS: &str = "/security/keys";
-/// POST, by a master that lacks a cluster key: the receiver sends its keys to the other masters.
+/// A master that lacks a cluster key POSTs here, to make the receiver send its keys to the other
+/// masters.
 pub const PUSH_KEYS: &str = "/security/keys/push";
-/// POST, from a master to any node, which then renews its identity.
+/// A master POSTs here to make any node renew its identity.
 pub const NUDGE: &str = "/security/nudge";
 
 /// The first principal of a secure cluster. It has all permissions.
@@ -156,7 +157,8 @@ pub struct HostIdentity {
     /// The trusted CAs in PEM, oldest first.
     pub authorities: String,
     pub mode: Mode,
-    /// The numbers and addresses of the masters. A joining master is listed, before it is a member.
+    /// The numbers and addresses of the masters. A joining master is already listed, although it is
+    /// not a member yet.
     pub masters: Vec<(u32, String)>,
     /// Set only for masters.
     pub signer: Option<Signer>,

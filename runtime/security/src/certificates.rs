@@ -109,7 +109,8 @@ impl Authority {
     }
 
     /// Loads a root or intermediate CA that the operator supplies. `certificates` may also contain
-    /// its parent CAs, which are not trusted, because they also sign for others.
+    /// its parent CAs. The cluster does not trust those, because they also sign certificates
+    /// outside of the cluster.
     ///
     /// # Errors
     /// If the CA cannot be used. The message explains what to do.
@@ -146,7 +147,8 @@ impl Authority {
         })
     }
 
-    /// Fails now if hosts would reject the certificates later.
+    /// Issues and verifies a test certificate, so that a CA whose certificates hosts would reject
+    /// is refused right away.
     fn check_can_issue(&self, now: u64) -> Result<(), CertificateError> {
         let subject = Subject {
             public_key: &Key::generate()?.public(),
@@ -156,8 +158,8 @@ impl Authority {
         let issued = self.issue(&subject, now, LIFETIME)?;
         let trust = Trust::new(std::slice::from_ref(&self.certificate), None)?;
         let has_constraints = parse(&self.certificate)?.name_constraints() != Ok(None);
-        // Reject all name constraints: the test certificate may pass them, while a host that joins
-        // later does not.
+        // Reject any CA with name constraints: the test certificate may satisfy them, while the
+        // name of a host that joins later may not.
         if has_constraints || trust.verify(&[issued], now).is_err() {
             return Err(CertificateError::UnsupportedCa);
         }
@@ -287,7 +289,8 @@ fn host_name(host: &str) -> Option<SanType> {
     host.try_into().ok().map(SanType::DnsName)
 }
 
-/// The subject in the same encoding, because clients compare names byte by byte.
+/// The certificate's subject, copied with exactly the same encoding, because clients compare names
+/// byte by byte.
 fn subject_of(certificate: &X509Certificate<'_>) -> Option<DistinguishedName> {
     let mut name = DistinguishedName::new();
     for attribute in certificate.subject().iter_attributes() {
@@ -304,9 +307,9 @@ fn subject_of(certificate: &X509Certificate<'_>) -> Option<DistinguishedName> {
     Some(name)
 }
 
-/// The chain that a host presents in handshakes: its certificate, and a path to each previous CA.
-/// `authorities` contains their certificates and cross-certificates, oldest first, and ends with
-/// the issuer of `own`.
+/// The chain that a host presents in handshakes: its certificate `own`, followed by
+/// cross-certificates that link it to each previous CA. `authorities` has the certificate and the
+/// cross-certificate of each CA, oldest first, and ends with the issuer of `own`.
 #[must_use]
 pub fn chain<C: AsRef<[u8]>>(
     own: Vec<u8>,
@@ -317,7 +320,8 @@ pub fn chain<C: AsRef<[u8]>>(
     let mut chain = vec![own];
     while let Some((certificate, cross)) = newest.next() {
         match cross {
-            // The cross-certificate contains the CA's key too, so it also matches the CA's pin.
+            // Send only the cross-certificate. It contains the CA's public key, so clients that pin
+            // this CA accept it too.
             Some(cross) if newest.peek().is_some() => chain.push(cross.as_ref().to_vec()),
             _ => {
                 chain.push(certificate.as_ref().to_vec());

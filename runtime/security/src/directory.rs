@@ -84,14 +84,15 @@ impl Writer<'_> {
         let fresh = self.directory.0.join("new");
         let path = self.directory.0.join(name);
         let written = || {
-            // Root also writes in a directory of another user, and must not follow that user's
-            // link.
+            // Remove any existing file first. Root may be writing in a directory that another user
+            // owns, and must not follow a symlink that this user placed here.
             let _ = fs::remove_file(&fresh);
             let mut options = File::options();
             let options = options.write(true).create_new(true).mode(0o600);
             let mut file = options.open(&fresh)?;
-            // A master that is not root must be able to read what the agent has renewed. An error
-            // is ignored, because some file systems have no owners.
+            // Give the file to the directory's owner, so that a master that is not root can read
+            // the identity that the agent renewed as root. Errors are ignored, because some file
+            // systems have no owners.
             let directory = self.locked.metadata()?;
             let _ = fchown(&file, Some(directory.uid()), Some(directory.gid()));
             file.write_all(text.as_bytes())?;
@@ -120,7 +121,7 @@ fn key_file(id: u64) -> String {
 }
 
 impl Directory {
-    /// Neither reads nor creates anything.
+    /// Only stores the path. Nothing is read or created.
     pub fn new(path: impl Into<PathBuf>) -> Directory {
         Directory(path.into())
     }
@@ -204,7 +205,8 @@ impl Directory {
         self.key()
     }
 
-    /// Gives this process the host's identity, without renewing it. `None` before it joins.
+    /// Installs the host's stored identity in this process, without renewing it. `None` if the host
+    /// has not joined yet.
     pub fn install(&self) -> Result<Option<HostIdentity>, DirectoryError> {
         let identity = self.identity()?;
         if let Some(identity) = &identity {

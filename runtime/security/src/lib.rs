@@ -1,4 +1,4 @@
-//! The cryptography of a secure cluster. What is allowed is decided in [`tepui_core::access`].
+//! The cryptography of a secure cluster. Authorization rules are in [`tepui_core::access`].
 
 pub mod acls;
 pub mod api;

@@ -17,7 +17,7 @@ pub use token::PREFIX;
 /// The prefix of a ticket. It is followed by a sealed value that only masters can read.
 pub const TICKET_PREFIX: &str = "tepui_ticket_";
 
-/// In the order of their words in [`token::PURPOSES`].
+/// All purposes, in the same order as their names in [`token::PURPOSES`].
 const PURPOSES: [Purpose; token::PURPOSES.len()] = [
     Purpose::Agent,
     Purpose::Master,
@@ -36,7 +36,8 @@ const SALT_BYTES: usize = 16;
 /// A token with its secret, which only [`Token::reveal`] shows.
 #[derive(Clone)]
 pub struct Token {
-    /// A hint for the client only. The masters go by the grant that they have stored.
+    /// The token's purpose, only as a hint for the client. The masters use the grant that they have
+    /// stored for the token.
     pub purpose: Purpose,
     /// The pin of the cluster's CA when the token was created.
     pub pin: Pin,
@@ -146,7 +147,8 @@ impl Token {
     /// Whether this token's secret matches the stored digest. The comparison takes constant time.
     #[must_use]
     pub fn matches(&self, stored: &access::Token) -> bool {
-        // ring compares in constant time only when it verifies a tag.
+        // Compare through HMAC, because verifying a tag is the only constant-time comparison that
+        // ring offers.
         let key = hmac::Key::new(hmac::HMAC_SHA256, &[]);
         let tag = hmac::sign(&key, &stored.digest.0);
         hmac::verify(&key, &digest(&self.secret), tag.as_ref()).is_ok()

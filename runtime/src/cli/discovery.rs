@@ -53,7 +53,8 @@ impl Credentials {
     /// Installs the credentials. Returns the host's security directory if its identity is used.
     fn install(&self) -> Result<Option<Directory>, Failure> {
         let reach = Reach {
-            // The masters issue the tickets for a scheduler that runs as a task.
+            // A scheduler that runs as a task is reached with tickets, which the masters issue, so
+            // their addresses are needed.
             master: Vec::from_iter(std::env::var("TEPUI_MASTER")),
             context: None,
             token_file: self.token_file.clone(),

@@ -1,4 +1,4 @@
-//! The first page of the help, and advice for commands that other programs have.
+//! The top-level help, and suggestions for users who type the commands of other tools.
 
 use clap::Command;
 use std::fmt::Write;
@@ -131,9 +131,10 @@ fn entry(command: &Command) -> String {
     text + "\n"
 }
 
-/// What to type instead of `words`, if they are the habit of another program.
+/// A suggestion of what to type instead, if `words` are a command that users know from another
+/// tool.
 pub(super) fn advice(words: &[String]) -> Option<String> {
-    // `agent` runs one; people who know other tools expect it to list them.
+    // `tepui agent` runs an agent, but users of other tools expect `agent list` to list the agents.
     if let [first, second] = words
         && first == "agent"
         && ["list", "ls", "get"].contains(&second.as_str())

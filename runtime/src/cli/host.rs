@@ -59,8 +59,9 @@ impl WorkDirFlag {
     }
 }
 
-/// If `work_dir` belongs to a host's master, makes `master` the only master that the host lists,
-/// and returns the command that starts the host.
+/// If `work_dir` is the master directory of a host that was set up with `tepui init` or `tepui
+/// join`, replaces that host's list of masters with just `master`. Returns the command that starts
+/// the host, or `None` for any other directory.
 pub(super) fn keep_only(
     master: &Member,
     work_dir: &Path,
@@ -77,8 +78,8 @@ pub(super) fn keep_only(
         return Ok(None);
     };
     let shown = host.directory.display();
-    // A master with a revoked identity could lead, but its schedulers and new masters could not
-    // work with it.
+    // Refuse a host whose identity is revoked. Its master could lead, but the host's schedulers and
+    // new masters could not work with it.
     if let Ok(Some(identity)) = host.security.identity()
         && let Ok(Name::Master { host, .. }) = identity.name()
         && access.is_revoked(HostId(host))
@@ -106,7 +107,8 @@ pub(super) fn keep_only(
     }))
 }
 
-/// Adds the file and the line to the failure of a component that `tepui start` has started.
+/// If `tepui start` started this component, adds to `failure` the location in `node.toml` of the
+/// flag that caused it.
 pub(super) fn located(component: Option<&str>, failure: Failure) -> Failure {
     match component.zip(std::env::var_os(config::VARIABLE)) {
         Some((component, file)) => config::located(Path::new(&file), component, failure),

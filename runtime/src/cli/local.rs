@@ -196,7 +196,8 @@ impl Flags {
         };
         let ports = format!("ports:[{}-{}]", at(agent), at(agent + 1) - 1);
         if let Some(resources) = &self.resources {
-            // A list in a file or in JSON may name ports too.
+            // Add the port range only to a plain list without ports. Resources in a file or in JSON
+            // may already include ports.
             let is_plain = !resources.contains("ports") && !resources.contains(['[', '/']);
             return match is_plain {
                 true => format!("{resources};{ports}"),

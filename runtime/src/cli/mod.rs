@@ -95,8 +95,8 @@ enum Command {
 /// Runs the process: parses the arguments, runs the subcommand, reports what failed.
 #[must_use]
 pub fn main() -> ExitCode {
-    // Check for the processes that the agent starts for every container first: they must have a
-    // single thread, and have no flags.
+    // First check whether this is one of the helper processes that the agent starts for every
+    // container. They must stay single-threaded, and have no flags.
     let mut arguments = std::env::args_os().skip(1);
     let first = arguments.next();
     let first = first.as_deref().and_then(OsStr::to_str);

@@ -38,7 +38,8 @@ const TAIL_LINES: usize = 10;
 /// How many bytes are read from the end of a log to find its last lines.
 const TAIL_BYTES: u64 = 64 << 10;
 
-/// A disk with less free space than this counts as full. A journal needs more.
+/// A disk with less free space than this counts as full. Creating a journal alone takes more than
+/// this.
 const FREE_BYTES_MIN: usize = 1 << 20;
 
 /// A log of this size is moved to `NAME.log.1`.
@@ -51,7 +52,8 @@ pub(super) struct Component {
     pub(super) name: String,
     /// The subcommand and its flags.
     pub(super) arguments: Vec<String>,
-    /// Flags whose values other users of the host must not see.
+    /// Flags that are passed as environment variables, because other users of the host must not see
+    /// their values.
     pub(super) variables: Vec<(String, String)>,
     /// The socket on which a scheduler serves its API, unless it opens its own.
     pub(super) listener: Option<TcpListener>,
@@ -113,7 +115,7 @@ impl Supervised {
         Ok(())
     }
 
-    /// Whether it was started only a moment ago.
+    /// Whether the component was started only a moment ago.
     pub(super) fn is_young(&self) -> bool {
         self.started_at.elapsed() < MIN_UPTIME
     }
@@ -271,7 +273,8 @@ impl Supervisor {
 /// The signals that stop a supervisor.
 pub(super) struct StopSignals {
     process: Signals,
-    /// Without these, Ctrl-\ or a closed terminal would kill this process before it has cleaned up.
+    /// SIGHUP and SIGQUIT. Without handlers for them, a closed terminal or Ctrl-\ would kill this
+    /// process before it has cleaned up.
     terminal: TerminalSignals,
 }
 
@@ -298,7 +301,7 @@ pub(super) fn print(text: impl std::fmt::Display) {
 }
 
 /// Explains why a component has exited: the end of its log, and whether the disk is full. The
-/// component could not log the latter, because its log is on the same disk.
+/// component cannot log a full disk itself, because its log is on that disk.
 fn exit_reason(log: &Path) -> String {
     let text = tail(log).unwrap_or_default();
     let lines: Vec<&str> = text.lines().collect();

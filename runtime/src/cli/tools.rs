@@ -35,7 +35,8 @@ pub(super) fn run(command: Command) -> ExitCode {
     }
 }
 
-/// Runs `tepui sim`. What needs ports or processes is in packages above the simulator.
+/// Runs `tepui sim`. Subcommands that need real ports or processes are dispatched here, because
+/// they are implemented in packages that depend on the simulator.
 fn sim(arguments: Vec<OsString>) -> ExitCode {
     let schedulers = tepui_definitions::schedulers();
     let watch = &process::watch_interrupts;
@@ -73,7 +74,8 @@ fn ask_master(from: &str, path: &str) -> Result<Vec<u8>, String> {
     let mut reach = Reach::default();
     match from {
         "" => reach.master.extend(std::env::var("TEPUI_MASTER")),
-        // Every address has a colon, before its port or behind its scheme.
+        // A colon means an address, not a context's name: every address has a colon before its port
+        // or after its scheme.
         _ if from.contains(':') => reach.master.push(from.to_owned()),
         _ => reach.context = Some(from.to_owned()),
     }

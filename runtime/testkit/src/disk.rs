@@ -61,8 +61,7 @@ pub fn empty(directory: &Path) -> io::Result<()> {
 #[derive(Debug)]
 pub struct Journal {
     file: File,
-    /// The number of bytes up to the last one that is not 0. The rest of the file was only
-    /// preallocated.
+    /// The file's length up to its last nonzero byte. The rest of the file is only preallocated.
     pub written: u64,
 }
 
@@ -103,7 +102,7 @@ impl Journal {
         self.file.write_all_at(&[byte[0] ^ 0x10], at)
     }
 
-    /// Cuts the file off.
+    /// Truncates the file.
     ///
     /// # Errors
     /// When the file cannot be written.

@@ -48,11 +48,11 @@ pub struct Engine {
 }
 
 impl Engine {
-    /// Starts an engine. If it has a network bridge, it changes the firewall: call this in a
-    /// network namespace then.
+    /// Starts an engine. With `has_bridge`, the engine changes the firewall, so call this in a
+    /// separate network namespace.
     ///
     /// # Errors
-    /// When it does not start. The error contains its log.
+    /// When the engine does not start. The error contains its log.
     pub fn start(has_bridge: bool) -> io::Result<Engine> {
         let directory = tempfile::Builder::new().prefix("engine-").tempdir()?.keep();
         let group = directory.file_name().unwrap_or_default().to_owned();
@@ -96,10 +96,10 @@ impl Engine {
         self.directory.join("docker.sock").display().to_string()
     }
 
-    /// Sends a signal to the engine. It is started again whenever it ends.
+    /// Sends a signal to the engine. If the engine exits, it is restarted automatically.
     ///
     /// # Errors
-    /// When it does not run at the moment.
+    /// When the engine is not running at the moment.
     pub fn signal(&self, signal: Signal) -> io::Result<()> {
         let pid = fs::read_to_string(self.directory.join("pid"))?;
         let pid = pid.trim().parse().map_err(io::Error::other)?;
@@ -135,7 +135,7 @@ impl Engine {
         Some(self.ask("/containers/json?all=1")?.as_array()?.len())
     }
 
-    /// `Some` if it has no container.
+    /// Returns `Some` if the engine has no containers.
     #[must_use]
     pub fn is_empty(&self) -> Option<()> {
         self.containers().filter(|count| *count == 0).map(|_| ())

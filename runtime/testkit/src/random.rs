@@ -5,8 +5,8 @@
 pub struct Random(u64);
 
 impl Random {
-    /// Creates the numbers for a seed. With another `stream`, the same seed gives independent
-    /// numbers.
+    /// Creates a generator from a seed. Different values of `stream` give independent sequences for
+    /// the same seed.
     #[must_use]
     pub fn new(seed: u64, stream: u64) -> Random {
         let mut random = Random(seed ^ stream.wrapping_mul(0xA24B_AED4_963E_E407));

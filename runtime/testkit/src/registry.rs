@@ -1,4 +1,5 @@
-//! The distribution's registry and image tools, on loopback. All functions panic when a tool fails.
+//! Runs a container registry on loopback and builds images for it, with the Linux distribution's
+//! tools. All functions panic if a tool fails.
 
 use crate::ports::free_ports;
 pub use crate::support::needs::available;
@@ -128,7 +129,7 @@ impl Registry {
     }
 }
 
-/// Returns the settings that require the user.
+/// Creates the password file, and returns the registry settings that require a login.
 fn add_user(directory: &Path) -> String {
     let path = directory.join("users");
     fs::write(&path, USERS).unwrap();
@@ -224,7 +225,7 @@ impl Builder {
         self.insert(&path, target)
     }
 
-    /// Adds a layer without `target`.
+    /// Adds a layer that deletes `target`.
     pub fn delete(&self, target: &str) -> &Builder {
         run(
             "umoci",

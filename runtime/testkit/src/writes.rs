@@ -1,9 +1,9 @@
-//! Writes to the registry, and the check that every acknowledged one survives.
+//! Writes to the registry, and checks that every acknowledged write survives.
 //!
-//! Each register (a role's weight, a role's quota, the maintenance schedule) has one writer, which
-//! writes 2, 3, 4, ... A write without an answer may have taken effect, or may do so later: a
-//! paused leader still has the request in its socket. So a register may contain the last
-//! acknowledged value, or any value whose write was never answered, but no other.
+//! Each register (a role's weight, a role's quota, or the maintenance schedule) has one writer,
+//! which writes 2, 3, 4, and so on. A write that got no response may have taken effect, or may do
+//! so later, because a paused leader still has the request in its socket. A register may therefore
+//! contain the last acknowledged value, or any value whose write got no response, but no other.
 
 use crate::client::Client;
 use crate::random::Random;
@@ -25,8 +25,8 @@ const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(100);
 /// How many reads may fail in a row before the check fails.
 const ATTEMPTS: u32 = 100;
 
-/// Registers contain numbers. For the maintenance schedule, the number is stored as the start of a
-/// window: this many seconds since 1970 (the year 2100), plus the number.
+/// Registers hold numbers. The maintenance schedule stores its number as the start time of a
+/// window: this offset in seconds since 1970 (the year 2100), plus the number.
 const FAR_SECONDS: u64 = 4_102_444_800;
 
 /// What a register stores.

@@ -1,4 +1,4 @@
-//! Checks by a command report their results, and leave no processes in their tasks.
+//! Tests that command checks report their results, and leave no processes behind in their tasks.
 
 use super::images::{container, image, is_possible};
 use super::installed::Registry;
@@ -58,7 +58,8 @@ fn orphans_of_a_check_are_also_killed_below_a_program_that_is_process_1() {
     let image = image(&registry);
     let host = Host::start(&[]);
     let mut framework = host.framework(false);
-    // Later checks succeed if the orphan of the first one has ended.
+    // The first check starts an orphan process and then times out. Later checks succeed only if
+    // that orphan was killed.
     let line = "cd $MESOS_SANDBOX; if test -s pid; then ! grep -q sleep /proc/$(cat pid)/cmdline; \
                 else (busybox setsid sh -c 'echo $$ >pid; exec sleep 772' &); sleep 773; fi";
     let mut slow = checked("test $$ = 1 && exec sleep 1000", &json!({ "value": line }));

@@ -1,5 +1,5 @@
-//! A task either gets what its description requests, or does not run. The task itself observes all
-//! effects.
+//! Tests that a task either gets everything that its description requests, or does not run. The
+//! effects are checked from inside the task.
 
 use super::Host;
 use crate::support::framework::{default_executor, little, task};
@@ -7,7 +7,7 @@ use crate::support::needs::is_root;
 use serde_json::{Value, json};
 use std::fs;
 
-/// A command task and a task of a group with this `ContainerInfo`. Both must succeed.
+/// Runs a command task and a task group with this `ContainerInfo`. Both must succeed.
 fn succeeds(host: &Host, line: &str, container: &Value) {
     let mut framework = host.framework(false);
     let mut single = task("single", line, &little());
@@ -20,7 +20,7 @@ fn succeeds(host: &Host, line: &str, container: &Value) {
     framework.until("grouped", "TASK_FINISHED");
 }
 
-/// Why a command task with this `ContainerInfo` is not run.
+/// Launches a command task with this `ContainerInfo`, and returns the reason why it is refused.
 fn refused(host: &Host, container: &Value) -> String {
     let mut framework = host.framework(false);
     let mut single = task("refused", "true", &little());
@@ -81,7 +81,7 @@ fn volumes_are_mounted() {
     assert!(refused(&host, &escapes).contains("without '..'"));
     let fixed = json!({ "type": "MESOS", "volumes": [volume("RW", "x", &fixed)] });
     assert!(refused(&host, &fixed).contains("use the mode RO"));
-    // A link cannot lead out of the allowed directory either.
+    // A symlink must not escape from the allowed directory either.
     std::os::unix::fs::symlink("/etc", data.join("link")).unwrap();
     let link = data.join("link/ssl");
     let link = json!({ "type": "MESOS", "volumes": [volume("RW", "x", &link)] });
@@ -109,7 +109,7 @@ fn tasks_of_a_group_share_directories() {
     });
     framework.launch_group(&groups(), &tasks.collect::<Vec<_>>());
     framework.until("reads", "TASK_FINISHED");
-    // This framework would hold the offers that the next one needs.
+    // Disconnect this framework, or it would hold the offers that the next framework needs.
     drop(framework);
     assert!(refused(&host, &shared).contains("only works for nested container"));
 }
@@ -201,7 +201,7 @@ fn ordinary_tasks_gain_no_privileges() {
     let failed = framework.until("greedy", "TASK_FAILED");
     let why = failed["message"].as_str().unwrap();
     assert!(why.contains("could delay other tasks"), "{why}");
-    // This framework would hold the offers that the next one needs.
+    // Disconnect this framework, or it would hold the offers that the next framework needs.
     drop(framework);
     for (info, expected) in [
         (

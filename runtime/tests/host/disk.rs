@@ -1,4 +1,4 @@
-//! An agent does not fill its host's disk.
+//! Tests that an agent does not fill its host's disk.
 
 use super::{Host, sandboxes};
 use crate::support::cluster::{Cluster, free_address};
@@ -152,19 +152,20 @@ fn standalone_containers_of_previous_agents_can_be_removed_and_expire() {
     });
 }
 
-/// Replaces the agent by one that continues its work.
+/// Restarts the agent with an extra flag. The new process recovers the state of the old one.
 pub fn restart(host: &mut Host, flag: &str) {
     replace(host, &[super::RESOURCES, flag]);
     until("the agent serves", || http_json(host.agent(), "/version"));
 }
 
-/// Kills the agent, and starts another one with the same work directory. It may not come up.
+/// Kills the agent, and starts a new one with the same work directory. Does not wait for it, since
+/// it may fail to start.
 pub fn replace(host: &mut Host, flags: &[&str]) {
     host.agents[0].api.0 = free_address();
     host.start_agent(0, flags);
 }
 
-/// Waits until an executor has ended, which is some time after its last task.
+/// Waits until an executor has exited, which happens some time after its last task finishes.
 pub fn until_executor_ends(agent: &Node, id: &str) {
     let ends = [
         format!("/{id} exited with status"),
@@ -176,7 +177,8 @@ pub fn until_executor_ends(agent: &Node, id: &str) {
     });
 }
 
-/// A disk of 64 MB for one test, and its directory. `None` if this process may not mount one.
+/// Mounts a 64 MB disk for one test, and returns it with its directory. Returns `None` if this
+/// process may not mount.
 pub fn small_disk() -> Option<(SmallDisk, Directory)> {
     let directory = Directory::new();
     let disk = SmallDisk::mount(directory.path(), 64);
@@ -184,7 +186,7 @@ pub fn small_disk() -> Option<(SmallDisk, Directory)> {
     Some((disk.ok()?, directory))
 }
 
-/// Replaces the agent by one with 64 MB of disk, which refuses tasks while fewer than 20 MB are
+/// Replaces the agent with one that uses the 64 MB disk, and refuses tasks while less than 20 MB is
 /// free.
 fn small(host: &mut Host, disk: &Directory) -> Node {
     host.agents[0].kill();
@@ -252,11 +254,13 @@ fn what_containers_do_not_need_is_deleted_before_tasks_are_refused() {
     old["command"]["uris"] = json!([{ "value": file.to_str().unwrap(), "cache": true }]);
     framework.launch(&[old]);
     framework.until("old", "TASK_FINISHED");
-    // Until then its sandbox is in use, and the cache would be deleted instead.
+    // Wait for the executor to exit. Until then its sandbox is in use, so the agent would free
+    // space by deleting the fetch cache instead.
     until_executor_ends(&agent, "old");
     let work = disk.path().join("work");
     assert!(fs::read_dir(work.join("fetch")).unwrap().count() == 1);
-    // The task's sandbox has 20 MB. Without it, enough space is left.
+    // Fill the disk so that the agent must free space. Deleting the old task's 20 MB sandbox frees
+    // enough.
     fs::write(disk.path().join("ballast"), vec![1; 20_000_000]).unwrap();
     until("the old sandbox is gone", || {
         sandboxes(&work).is_empty().then_some(())

@@ -1,4 +1,4 @@
-//! Tasks of type DOCKER: through Docker Engine and, where there is none, without it.
+//! Tests tasks of type DOCKER, both with Docker Engine and on agents that have none.
 
 use super::Host;
 use super::disk::{restart, until_executor_ends};
@@ -23,8 +23,9 @@ pub fn docker(image: &str) -> Value {
     json!({ "type": "DOCKER", "docker": { "image": image } })
 }
 
-/// A finished task's resources may be offered separately. So every task before the one that exceeds
-/// its `disk` uses these same resources.
+/// Task resources that include `disk`. A finished task's resources may be offered separately from
+/// the rest, so all tasks up to the one that exceeds its `disk` request the same amounts, and fit
+/// such an offer.
 fn with_disk() -> Vec<Value> {
     [little(), vec![amount("disk", 2.0)]].concat()
 }
@@ -94,7 +95,7 @@ fn docker_tasks_run_through_the_engine() {
     is_killed_without_the_engine(&mut framework, &engine, &image, &link);
 }
 
-/// Containers of frameworks without checkpointing stop with the agent.
+/// Checks that the containers of frameworks without checkpointing stop when the agent does.
 fn ends_with_the_agent(host: &mut Host, engine: &Engine, image: &str, socket: &str) -> Framework {
     let mut framework = host.framework(false);
     let mut short = task("short", "sleep 1000", &little());
@@ -111,7 +112,8 @@ fn ends_with_the_agent(host: &mut Host, engine: &Engine, image: &str, socket: &s
     framework
 }
 
-/// `link` is the agent's only way to the engine.
+/// Checks that a task can be killed while Docker Engine is unreachable. `link` is the agent's only
+/// path to the engine's socket.
 fn is_killed_without_the_engine(
     framework: &mut Framework,
     engine: &Engine,
@@ -130,14 +132,14 @@ fn is_killed_without_the_engine(
     engine.wait().unwrap();
 }
 
-/// The image's user can access its sandbox and its secrets. Root has few capabilities, and a `disk`
-/// limit.
+/// Checks that the image's user can access its sandbox and secrets, and that root has few
+/// capabilities and is subject to the `disk` limit.
 fn is_confined(host: &Host, framework: &mut Framework, image: &str) {
     let line = "cd $MESOS_SANDBOX && touch file /own/file && test $(cat password) = pw && \
                 grep -q 'password tmpfs ro' /proc/mounts";
     let mut user = task("user", line, &with_disk());
     user["container"] = docker(image);
-    // The host has no such user.
+    // Run as a user and group that do not exist on the host.
     user["command"]["user"] = "7:7".into();
     let secret = json!({ "type": "VALUE", "value": { "data": "cHc=" } });
     user["container"]["volumes"] = json!([
@@ -209,7 +211,8 @@ fn docker_tasks_run_without_an_engine() {
     assert!(why.contains("container.docker.network: "), "{why}");
 }
 
-/// Forwards connections from `socket` to the engine. Removals wait while the result is locked.
+/// Forwards connections from `socket` to the engine. Requests to remove a container are held back
+/// while the returned lock is held.
 fn forward(socket: &Path, engine: String) -> Arc<RwLock<()>> {
     let listener = UnixListener::bind(socket).unwrap();
     let gate = Arc::default();

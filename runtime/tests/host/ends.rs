@@ -12,7 +12,7 @@ use std::path::Path;
 use tepui_check::skip;
 use tepui_isolation::cgroup::Groups;
 
-/// Ignores SIGTERM, and starts processes that have sessions of their own.
+/// A script that ignores SIGTERM, and starts processes in their own sessions.
 const HIDING: &str = "trap '' TERM; \
      for i in 1 2 3 4 5; do (setsid sh -c 'sleep 1000; true' &); done; \
      while true; do sleep 0.1; done";
@@ -173,8 +173,8 @@ fn containers_that_do_not_start_leave_no_cgroups() {
     }
 }
 
-/// An agent that was killed leaves the files of its containers to the next one. So a cgroup must
-/// not exist before the file that names it.
+/// After an agent is killed, the next agent finds the containers through their record files. A
+/// cgroup must therefore never be created before the file that records it.
 #[test]
 fn every_cgroup_is_recorded_in_a_file() {
     let groups = Groups::find("mesos");

@@ -15,7 +15,7 @@ const OF_THE_SHELL: [&str; 4] = ["PWD", "OLDPWD", "SHLVL", "_"];
 
 #[test]
 fn tasks_see_nothing_of_the_agents_environment() {
-    // The agent inherits every variable of this process.
+    // The agent inherits all environment variables of this test process.
     let host = Host::start(&[r#"--executor_environment_variables={"GIVEN":"yes"}"#]);
     for checkpoint in [false, true] {
         let mut framework = host.framework(checkpoint);
@@ -101,7 +101,7 @@ fn tasks_of_other_users_reach_their_sandbox_by_its_path() {
         return;
     }
     let host = Host::start(&[]);
-    // Only this test uses the directory, so other users may be let through.
+    // Let other users enter the directory. This is safe because only this test uses it.
     fs::set_permissions(host.directory(), fs::Permissions::from_mode(0o755)).unwrap();
     let mut framework = host.framework(false);
     let mut other = task("t", "test -r \"$MESOS_SANDBOX/stdout\"", &little());
@@ -115,7 +115,8 @@ fn the_libraries_of_a_task_are_not_loaded_by_the_agents_launcher() {
     let host = Host::start(&[]);
     let libraries = host.path("libraries");
     fs::create_dir(&libraries).unwrap();
-    // The agent's binary needs this library, and the shell does not.
+    // Plant a broken copy of a library that the agent's binary needs but the shell does not. The
+    // launch fails if the agent's launcher uses the task's LD_LIBRARY_PATH.
     fs::write(libraries.join("libgcc_s.so.1"), "not a library").unwrap();
     for checkpoint in [false, true] {
         let mut framework = host.framework(checkpoint);

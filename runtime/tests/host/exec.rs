@@ -35,13 +35,13 @@ fn run(mut command: Command, input: &[u8]) -> Output {
     let mut child = streams.stderr(Stdio::piped()).spawn().unwrap();
     let mut stdin = child.stdin.take().unwrap();
     thread::scope(|scope| {
-        // The program may end before it has read everything.
+        // Ignore write errors, because the program may exit before it has read all input.
         scope.spawn(move || drop(stdin.write_all(input)));
         child.wait_with_output().unwrap()
     })
 }
 
-/// Runs a line for the shell in the task `t`. Returns its exit code, and both outputs.
+/// Runs a shell command in the task `t`. Returns its exit code, stdout and stderr.
 fn sh(host: &Host, line: &str) -> (i32, String, String) {
     let ended = run(exec(host, &["t", "--", "sh", "-c", line]), b"");
     let text = |bytes| String::from_utf8(bytes).unwrap();
@@ -109,7 +109,7 @@ fn a_program_in_a_task_has_the_pipes_of_its_client() {
     );
     assert_eq!(String::from_utf8(ended.stdout).unwrap(), "red\n/\n");
 
-    // The exit status is the program's, however it ends.
+    // `tepui exec` returns the program's exit status, even if a signal killed the program.
     assert_eq!(sh(&host, "kill -9 $$").0, 128 + 9);
     for status in 0..30 {
         let line = format!("exec >&- 2>&-; exit {status}");
@@ -123,7 +123,7 @@ fn signal(child: &Child, signal: Signal) {
     kill(Pid::from_raw(child.id().try_into().unwrap()), signal).unwrap();
 }
 
-/// A process that does not outlive its test.
+/// A process that is killed when this value is dropped.
 struct Running(Child);
 
 impl Drop for Running {
@@ -175,7 +175,8 @@ fn a_program_ends_with_its_client() {
             .stdout(File::create(&mark).unwrap())
             .spawn()
             .unwrap();
-        // The client forwards signals only once it knows that the program runs.
+        // Wait for output first, because the client forwards signals only after the program has
+        // started.
         until("the client shows the program's output", || {
             (fs::metadata(&mark).unwrap().len() > 0).then_some(())
         });
@@ -220,7 +221,7 @@ impl Terminal {
         grantpt(&master).unwrap();
         unlockpt(&master).unwrap();
         let path = ptsname(&master, Vec::new()).unwrap();
-        // The terminal must not control the test itself.
+        // Use NOCTTY, so that this does not become the controlling terminal of the test process.
         let flags = OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC;
         let program_end = File::from(open(path, flags, Mode::empty()).unwrap());
         let terminal = Terminal {
@@ -261,13 +262,14 @@ impl Terminal {
         });
     }
 
-    /// Whether keys have their usual effects, such as ctrl-C.
+    /// Whether the terminal is in its normal mode, not raw mode: input is echoed, and Ctrl-C sends
+    /// a signal.
     fn is_usual(&self) -> bool {
         let modes = tcgetattr(&self.program_end).unwrap().local_modes;
         modes.contains(LocalModes::ISIG | LocalModes::ICANON | LocalModes::ECHO)
     }
 
-    /// Starts the command as a shell would: the terminal controls it.
+    /// Starts the command with this terminal as its controlling terminal, as a shell would.
     fn start(&self, command: &Command) -> Running {
         let end = || Stdio::from(self.program_end.try_clone().unwrap());
         let mut controlled = Command::new("setsid");
@@ -308,7 +310,7 @@ fn a_shell_in_a_task_has_the_terminal_of_its_client() {
             .contains("22 99\r\n")
             .then_some(())
     });
-    // No other process of the host sleeps for this long.
+    // Use a unique duration, so that this process can be identified by its command line.
     let sleep = format!("sleep 98{}", std::process::id());
     terminal.types(&format!("{sleep}\n"), &format!("{sleep}\r\n"));
     until("the shell has started it", || {
@@ -364,8 +366,8 @@ fn programs_run_in_tasks_of_docker_engine() {
     terminal.types("exit 5\n", "exit 5\r\n");
     assert_eq!(running.0.wait().unwrap().code(), Some(5));
 
-    // A program does not outlive its client.
-    // No other process of the host sleeps for this long.
+    // A program must not outlive its client. The duration is unique, so that the process can be
+    // identified by its command line.
     let seconds = format!("99{}", std::process::id());
     let mut client = exec(&host, &["t", "--", "sleep", &seconds])
         .spawn()

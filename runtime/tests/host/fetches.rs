@@ -1,4 +1,5 @@
-//! Files are fetched once, completely, and with a clear error if that is impossible.
+//! Tests that files are fetched exactly once and completely, and that a failed fetch gives a clear
+//! error.
 
 use super::server::{End, Reply, Request, Server};
 use super::{Host, sandboxes};
@@ -103,7 +104,7 @@ fn containers_share_one_download() {
     assert_eq!(metric("cache_size_used_bytes"), bytes as f64);
     assert_eq!(metric("cache_size_total_bytes"), f64::from(1 << 20));
     assert_eq!(metric("task_fetches_succeeded"), 6.0);
-    // Without the cache, the archive gets into the sandbox too.
+    // If the cache is not used, the archive itself is also left in the sandbox.
     let line = "test $(cat inside) = yes && test -e a.tar.gz";
     framework.launch(&[fetching("other", line, uri(false))]);
     framework.until("other", "TASK_FINISHED");
@@ -199,7 +200,7 @@ fn a_task_without_its_file_fails_with_the_reason() {
     );
 }
 
-/// A host whose agent finds these programs before all others.
+/// A host whose agent has these programs first in its `PATH`.
 fn with_programs(programs: &[(&str, &str)]) -> Host {
     let mut cluster = Cluster::start(1, 0);
     fs::set_permissions(cluster.directory(), Permissions::from_mode(0o755)).unwrap();
@@ -233,7 +234,8 @@ fn a_program_that_extracts_writes_only_in_the_sandbox() {
     let write = format!("echo $0 >>{}", file.display());
     let host = with_programs(&[("tar", &format!("({write}) 2>refusal; true"))]);
     let mut framework = host.framework(false);
-    // The task runs as the same user, but is not confined.
+    // The extraction must be denied this write. The task runs as the same user but is not confined,
+    // so the same write succeeds there.
     let line = format!("grep -q denied refusal && {write}");
     framework.launch(&[fetching("t", &line, json!([{ "value": archive }]))]);
     framework.until("t", "TASK_FINISHED");
@@ -269,7 +271,7 @@ fn unsupported(framework: &mut Framework) {
 
 #[test]
 fn a_fetch_ends_at_the_quota_of_its_task() {
-    // This extraction never finishes.
+    // A fake `tar` that never finishes.
     let tar = "head -c 3000000 /dev/urandom > large; exec sleep 1000";
     let host = with_programs(&[("tar", tar)]);
     let server = Server::start(|_| Reply::ok("small"));
@@ -289,7 +291,7 @@ fn the_contents_of_an_archive_decide_how_it_is_extracted() {
         return;
     }
     let directory = tempfile::tempdir().unwrap();
-    // Windows tools write backslashes.
+    // Use backslashes in the archive's paths, as Windows tools do.
     let zip = "import zipfile; i = zipfile.ZipInfo('in\\\\7'); i.create_system = 0; \
                z = zipfile.ZipFile('7.tar', 'w'); z.writestr(i, ''); z.close()";
     let script = "mkdir in && pack() { touch in/$1 && tar -c in/$1 | $2 > $1.$3; } && \

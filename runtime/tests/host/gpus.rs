@@ -1,5 +1,5 @@
-//! A GPU belongs to one task. The test makes device files for GPUs that the host does not have: the
-//! kernel still tells whether a task may open them.
+//! Tests that each GPU is accessible to only one task. The tests create device files for GPUs that
+//! the host does not have, since the kernel still enforces whether a task may open them.
 
 use super::images::{container, image, is_possible};
 use super::installed::Registry;
@@ -11,7 +11,7 @@ use crate::support::until;
 use serde_json::{Value, json};
 use std::fs;
 
-/// Numbers that no real GPU has.
+/// Device numbers that no real GPU uses.
 const NUMBERS: [u32; 2] = [197, 198];
 
 /// Replaces `/dev` by a copy with the devices [`NUMBERS`]. `$0` is an empty directory.
@@ -20,13 +20,13 @@ const OWN_DEVICES: &str = "set -e; mount -t tmpfs -o mode=755 tmpfs \"$0\"; cd \
      for n in 197 198; do mknod -m 666 nvidia$n c 195 $n; done; \
      cd /; mount --rbind \"$0\" /dev; exec \"$@\"";
 
-/// A host whose agent alone sees the devices. The agents of other tests would detect them too, and
-/// would then be offered only to frameworks that accept GPUs.
+/// A host on which only this test's agent sees the fake devices. Otherwise the agents of other
+/// tests would detect them too, and would then be offered only to frameworks that accept GPUs.
 fn host() -> Host {
     host_after("")
 }
 
-/// `script` runs first, in the agent's mount namespace.
+/// Like `host`, but first runs `script` in the agent's mount namespace.
 fn host_after(script: &str) -> Host {
     let mut cluster = Cluster::start(1, 0);
     let devices = cluster.path("dev");
@@ -56,7 +56,8 @@ fn opened(host: &Host, framework: &mut Framework, id: &str) -> Vec<u32> {
         let line = text
             .lines()
             .find(|line| line.contains(&format!("/dev/nvidia{number}")));
-        // There is no driver for the device.
+        // Opening always fails, because the device has no driver. Only this error means that access
+        // was denied.
         !line.unwrap().contains("Operation not permitted")
     };
     NUMBERS.into_iter().filter(may_open).collect()
@@ -73,7 +74,8 @@ fn framework(host: &Host) -> Framework {
     Framework::subscribe(host.master(), &info)
 }
 
-/// Launches a task on the next offer with GPUs. Offers from before their return are declined.
+/// Launches a task on the next offer that has GPUs. Offers made before the GPUs were freed are
+/// declined.
 fn launch_on_gpus(framework: &mut Framework, mut task: Value) {
     let offer = until("GPUs are offered", || {
         let offer = framework.offer();
@@ -134,7 +136,7 @@ fn a_running_executor_gets_gpus_and_returns_them() {
     framework.until("without", "TASK_FINISHED");
 }
 
-/// Adds made-up files of a driver to `/usr`. One library has 32 bits.
+/// A script that adds fake GPU driver files to `/usr`. One of the libraries is 32-bit.
 const DRIVER: &str = r#"set -e; mkdir "$0.usr"; cd "$0.usr"; mkdir bin lib
     printf '\177ELF\2cuda' >lib/libcuda.so.1.2; ln -s libcuda.so.1.2 lib/libcuda.so.1
     printf '\177ELF\1' >lib/libnvidia-ml.so.1

@@ -45,7 +45,8 @@ impl Kind {
     /// Launches a task with the kind's name, and returns its sandbox.
     fn launch(&self, host: &Host, framework: &mut Framework, line: &str) -> PathBuf {
         let mut task = task(self.name, line, &little());
-        // Far longer than a test waits.
+        // Use a grace period far longer than the test's timeout, so that the test cannot pass by
+        // waiting it out.
         task["kill_policy"] = json!({ "grace_period": { "nanoseconds": 900_000_000_000_u64 } });
         if let Some(container) = &self.container {
             task["container"] = container.clone();
@@ -69,7 +70,8 @@ impl Kind {
     }
 }
 
-/// Runs an agent as an ordinary user, who may read all files: the binary may be in root's home.
+/// Runs an agent as a non-root user. That user may read all files, because the binary may be in
+/// root's home directory.
 fn as_ordinary_user(agent: &Command) -> Command {
     let mut arguments = agent.get_args().filter_map(|one| one.to_str());
     let work_dir = arguments.find_map(|one| one.strip_prefix("--work_dir="));

@@ -15,11 +15,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tepui_check::skip;
 use tepui_isolation::cgroup::Groups;
 
-/// Starts more and more processes, each of which does the same, once the file `go` exists.
+/// A fork bomb that starts once the file `go` exists.
 const BOMB: &str = "until [ -e go ]; do sleep 0.01; done; \
     export bomb='while true; do sh -c \"$bomb\" & done'; sh -c \"$bomb\" & exec sleep 1000";
 
-/// Whether the agent still runs tasks.
+/// Checks that the agent can still run tasks.
 fn still_runs_tasks(framework: &mut Framework) {
     framework.launch(&[task("next", "exit 3", &little())]);
     let failed = framework.until("next", "TASK_FAILED");
@@ -47,8 +47,8 @@ fn a_fork_bomb_is_ended_and_harms_no_other_task() {
     let Some(group) = group_that_limits_processes(&sandbox) else {
         return skip("needs cgroups with the pids controller");
     };
-    // All processes of the bomb are runnable. With the agent's limit, the host's load average would
-    // rise to hundreds.
+    // Lower the process limit for this test. All processes of the fork bomb are runnable, so with
+    // the agent's own limit the host's load average would rise into the hundreds.
     fs::write(group.join("pids.max"), "201").unwrap();
     fs::write(sandbox.join("go"), "").unwrap();
     until("the kernel has refused a process", || {
@@ -95,8 +95,9 @@ fn ids_never_become_paths_elsewhere() {
     still_runs_tasks(&mut framework);
 }
 
-/// The second member of `links.tar` is behind a link, which is the first one. `link.tar` and
-/// `file.tar` each have one of them.
+/// Creates malicious archives. `links.tar` contains a symlink to `outside`, followed by a file
+/// whose path leads through that symlink. `link.tar` and `file.tar` each contain one of these two
+/// members.
 fn make_archives(directory: &Path, outside: &Path) {
     let within = directory.join("within");
     fs::create_dir(&within).unwrap();
@@ -137,7 +138,8 @@ fn an_archive_writes_nothing_behind_its_links() {
     }
 }
 
-/// The volume's directory is replaced by a link to another one, and back, while containers start.
+/// While containers start, the volume's directory is repeatedly swapped with a symlink to a
+/// directory that the operator does not allow.
 #[test]
 fn a_volume_is_never_one_that_the_operator_does_not_allow() {
     if !is_root() {
@@ -237,7 +239,7 @@ fn a_task_is_killed_while_its_registry_stalls() {
         "type": "DOCKER", "docker": { "name": format!("{address}/never:1") },
     } } });
     framework.launch(&[stalled]);
-    // The agent is connected, but receives no response.
+    // Accept the agent's connection, but never respond.
     let _connection = registry.accept().unwrap();
     until("the pull reports that it is waiting", || {
         let sandbox = super::sandboxes(&host.path("agent")).pop()?;
@@ -267,7 +269,7 @@ fn an_engine_that_hangs_delays_only_its_own_tasks() {
     kill(&mut framework, "t");
 }
 
-/// The cgroup in which the agent has limited the processes of this sandbox's container.
+/// The cgroup in which the agent set the process limit for this sandbox's container.
 fn group_that_limits_processes(sandbox: &Path) -> Option<PathBuf> {
     let id = sandbox.file_name()?.to_str()?;
     let files = Groups::find("mesos").all().remove(id)?.procs_files();

@@ -16,7 +16,7 @@ use tepui_isolation::cgroup::Groups;
 pub fn programs() -> tempfile::TempDir {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path();
-    // The mode of the directory in the image.
+    // This becomes the mode of the directory in the image.
     fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
     fs::copy("/usr/bin/busybox", path.join("busybox")).unwrap();
     for name in [
@@ -115,7 +115,7 @@ fn a_task_runs_in_its_image() {
     let progress = fs::read_to_string(sandbox.join("stderr")).unwrap();
     assert!(progress.contains(&format!("Pulling {image}")), "{progress}");
 
-    // Root in an image is an ordinary user of the host.
+    // Root inside an image maps to an unprivileged user on the host.
     single["task_id"]["value"] = "root".into();
     single["command"] = json!({ "user": "root",
         "value": "test $(id -u) = 0 && touch /etc/of-image && touch $MESOS_SANDBOX/file" });
@@ -127,7 +127,7 @@ fn a_task_runs_in_its_image() {
         .map(|sandbox| fs::metadata(sandbox.join("file")).unwrap().uid());
     assert!(owners.into_iter().any(|uid| uid == 2_000_000_000));
 
-    // The command of the image.
+    // Without a command, the task runs the image's default command.
     let mut by_default = task("default", "", &little());
     by_default["command"] = json!({ "shell": false });
     by_default["container"] = container(&image);
@@ -194,7 +194,8 @@ fn a_task_reads_its_limits_with_and_without_an_image() {
     let host = Host::start(&["--task_users=ordinary"]);
     let mut framework = host.framework(false);
     let limit = "test $(cat $v1/memory.limit_in_bytes || cat $v2/memory.max) = 33554432";
-    // The JVM needs all of these hierarchies of version 1.
+    // With cgroup v1, the container must also see the cpu, cpuacct and cpuset hierarchies, because
+    // the JVM needs all of them.
     let line = format!(
         "v2=/sys/fs/cgroup; v1=$v2/memory; {limit} && ! touch $v2/file && \
          ! grep ' cgroup2* rw' /proc/mounts && for name in cpu cpuacct cpuset; do \

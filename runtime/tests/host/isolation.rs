@@ -27,7 +27,7 @@ fn assert_memory_ran_out(host: &Host, status: &Value) {
     host.nothing_runs();
 }
 
-/// A task of the framework's own executor, which runs this line for the shell.
+/// A task with a custom executor that runs this shell command.
 fn custom(framework: &Framework, name: &str, line: &str) -> Value {
     let mut custom = task(name, "", &little());
     custom.as_object_mut().unwrap().remove("command");

@@ -1,5 +1,5 @@
-//! Containers of all kinds survive random kills, or end as they should: what `tepui-reports kills`
-//! does with thousands of them.
+//! Tests that containers of all kinds either survive random kills or end in the right state.
+//! `tepui-reports kills` runs the same test with thousands of containers.
 
 use crate::support::Directory;
 use crate::support::needs::is_root;

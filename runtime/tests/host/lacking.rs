@@ -1,4 +1,5 @@
-//! Hosts that lack something: what the agent does there, and what `tepui doctor` says.
+//! Tests how the agent behaves on hosts that lack a prerequisite, and what `tepui doctor` reports
+//! there.
 
 use super::images::image;
 use super::installed::{Registry, run};
@@ -24,7 +25,7 @@ fn prepared(script: &str, directory: &Path, inner: &Command) -> Command {
     )
 }
 
-/// Makes it seem that ids cannot be mapped, as before Linux 5.19.
+/// A script that makes ID-mapped mounts appear unsupported, as they are before Linux 5.19.
 const NO_ID_MAPS: &str = "echo 0 >$0/zero; mount --bind $0/zero /proc/sys/user/max_user_namespaces";
 
 fn in_image(name: &str, line: &str, image: &str) -> Value {
@@ -137,8 +138,8 @@ fn doctor_lists_what_is_missing_and_the_fix() {
     assert!(text.ends_with(lacks), "{text}");
 }
 
-/// `--privileged` fails on hosts that lack a capability themselves, so this lists its effects
-/// separately.
+/// Docker flags with the same effects as `--privileged`, which fails on hosts that lack one of the
+/// capabilities themselves.
 const PRIVILEGED: &str = "--cap-add=ALL --cap-drop=SYS_RESOURCE --security-opt=seccomp=unconfined \
     --security-opt=apparmor=unconfined";
 
@@ -160,7 +161,8 @@ fn an_agent_runs_in_a_container() {
     let found = String::from_utf8(found.stdout).unwrap();
     let has_answered = found.contains("ok       docker") || found.contains("does not limit");
     assert!(has_answered, "{found}");
-    // An image that gets its programs from this host.
+    // Build a minimal image whose program directories are symlinks into `/usr`, so that it can use
+    // this host's programs.
     let files = cluster.path("files");
     fs::create_dir_all(files.join("etc")).unwrap();
     fs::copy("/etc/passwd", files.join("etc/passwd")).unwrap();

@@ -7,7 +7,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::fs;
 
-/// A value in the status of a process that is not a zombie.
+/// Reads a field of `/proc/PID/status`. Returns `None` if the process has exited or is a zombie.
 fn status(pid: u32, name: &str) -> Option<String> {
     let text = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     let value = text.lines().find_map(|line| line.strip_prefix(name))?;

@@ -17,7 +17,8 @@ fn assert_refused(status: &Value, field: &str) {
     );
 }
 
-/// An agent that is not root supports no images or volumes at all, and names an earlier field.
+/// Returns the field that the agent is expected to reject. An agent that is not root supports no
+/// images or volumes at all, so it rejects the enclosing field (`otherwise`) first.
 fn refused_field(as_root: &'static str, otherwise: &'static str) -> &'static str {
     if nix::unistd::geteuid().is_root() {
         as_root
@@ -76,7 +77,8 @@ fn no_task_runs_with_less_than_it_asked_for() {
             ),
         );
     }
-    // Frameworks send an entry without a name with every task. It stands for the host's network.
+    // Some frameworks send a network entry without a name with every task. It means the host's
+    // network.
     let mut framework = host.framework(false);
     let mut usual = task("usual", "true", &little());
     usual["container"] = json!({ "type": "MESOS", "network_infos": [{}] });
@@ -107,7 +109,8 @@ fn a_container_alone_is_refused(host: &Host, line: &str) {
 fn the_agent_survives_a_task_that_kills_its_parent() {
     let host = Host::start(&[]);
     let mut framework = host.framework(false);
-    // A container's first process cannot be killed from within, but it passes other signals on.
+    // The container's init process ignores SIGKILL from inside the container, but forwards other
+    // signals, so the second `kill` stops the task.
     let line = "kill -9 $PPID; kill $PPID; sleep 1000";
     framework.launch(&[task("t", line, &little())]);
     framework.until("t", "TASK_FAILED");
@@ -148,7 +151,7 @@ fn a_task_is_killed_while_its_files_are_fetched() {
     let mut slow = task("t", "true", &little());
     slow["command"]["uris"] = json!([{ "value": format!("http://{address}/never") }]);
     framework.launch(&[slow]);
-    // The agent is connected, but receives no response.
+    // Accept the agent's connection, but never respond.
     let _connection = server.accept().unwrap();
     framework.call("KILL", json!({ "task_id": { "value": "t" } }));
     framework.until("t", "TASK_KILLED");
@@ -164,7 +167,7 @@ fn a_task_of_a_group_is_killed_while_its_files_are_fetched() {
     slow["command"]["uris"] = json!([{ "value": format!("http://{address}/never") }]);
     let executor = default_executor("e");
     framework.launch_group(&executor, &[slow]);
-    // The executor is connected, but receives no response.
+    // Accept the executor's connection, but never respond.
     let _connection = server.accept().unwrap();
     framework.call("KILL", json!({ "task_id": { "value": "t" } }));
     framework.until("t", "TASK_KILLED");

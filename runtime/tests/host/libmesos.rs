@@ -50,7 +50,8 @@ fn tasks_and_executors_get_the_library_unless_they_name_another() {
     finishes(&mut framework, with("plain", IS_OURS, &[]));
     let line = "test $MESOS_NATIVE_JAVA_LIBRARY = /own";
     finishes(&mut framework, with("own", line, &[(VARIABLE, "/own")]));
-    // The Java binding would prefer the newer variable.
+    // If the task sets the older variable, the agent must not set the newer one, because the Java
+    // binding would prefer it.
     let previous = [("MESOS_NATIVE_LIBRARY", "/own")];
     finishes(&mut framework, with("former", IS_UNSET, &previous));
     framework.launch_group(&default_executor("e"), &[with("grouped", IS_OURS, &[])]);
@@ -83,7 +84,7 @@ fn the_operator_names_another_library_or_none() {
 
 #[test]
 fn a_library_beside_the_binary_is_found_without_a_restart() {
-    // A hard link needs the binary's file system.
+    // Create the directory next to the binary, because a hard link must be on the same file system.
     let directory = tempfile::tempdir_in(binary().parent().unwrap()).unwrap();
     let program = directory.path().join("tepui");
     fs::hard_link(binary(), &program).unwrap();
@@ -93,7 +94,7 @@ fn a_library_beside_the_binary_is_found_without_a_restart() {
     };
     let host = Host::start_with(moved, &[]);
     let mut framework = host.framework(false);
-    // This machine may have the package.
+    // The variable is normally unset, but this machine may have the libmesos package installed.
     let before = format!("{IS_UNSET} || test ${VARIABLE} = {INSTALLED}");
     finishes(&mut framework, with("before", &before, &[]));
     fs::write(directory.path().join("libmesos.so"), "ours").unwrap();

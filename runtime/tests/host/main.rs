@@ -92,7 +92,8 @@ impl Host {
         Host(cluster)
     }
 
-    /// As [`Host::start`], but the agent finds no cgroups: it must search for processes.
+    /// Like [`Host::start`], but hides the cgroups from the agent, so that it has to track
+    /// processes without them.
     fn without_groups() -> Host {
         Host::start_with(without_groups, &[])
     }
@@ -139,7 +140,7 @@ fn without_groups(agent: Command) -> Command {
     through(&["unshare", "--mount", "sh", "-c", hide, "sh"], &agent)
 }
 
-/// Runs `inner` through a program that takes a command as its last arguments.
+/// Wraps `inner` in the program `outer`, which takes the command to run as its last arguments.
 fn through(outer: &[&str], inner: &Command) -> Command {
     let mut command = Command::new(outer[0]);
     command.args(&outer[1..]).stdin(Stdio::null());
@@ -173,7 +174,8 @@ fn sandboxes(work_dir: &Path) -> Vec<PathBuf> {
 
 fn directories_in(directory: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
-    // The directories of some executors are links, too.
+    // Skip `latest` by name instead of skipping all symlinks, because the directories of some
+    // executors are symlinks too.
     let directories =
         entries.filter(|entry| entry.path().is_dir() && entry.file_name() != "latest");
     directories.map(|entry| entry.path()).collect()

@@ -1,5 +1,5 @@
-//! The requests that Mesos' own command line sends for `mesos task exec` and `mesos task attach`,
-//! in its order and with its headers.
+//! Replays the requests that Mesos' own command line sends for `mesos task exec` and `mesos task
+//! attach`, in the same order and with the same headers.
 
 use super::Host;
 use super::terminals::text;
@@ -25,7 +25,7 @@ const STREAMING: [(&str, &str); 3] = [
     ("Accept", "application/json"),
 ];
 
-/// The container of a running task, as the command line finds it.
+/// Looks up a running task's container in the same way as Mesos' command line.
 fn container_of(host: &Host, id: &str) -> Value {
     let tasks = http_json(host.master(), &format!("/tasks?task_id={id}")).unwrap();
     let task = &tasks["tasks"][0];
@@ -111,7 +111,7 @@ fn task_exec() {
     assert_eq!(stream(&host, &input).status, 200);
     assert_eq!(text(&session.rest()), "hello\n");
     assert_eq!(exit_status(&host, &own), 7 << 8);
-    // The input may still be sent when the program has ended.
+    // Sending input must succeed even if the program has already exited.
     assert_eq!(stream(&host, &input).status, 200);
 }
 
@@ -132,7 +132,7 @@ fn task_attach() {
         json!({ "type": "ATTACH_CONTAINER_OUTPUT",
             "attach_container_output": { "container_id": id } })
     };
-    // The command line compares this text.
+    // Mesos' command line matches the exact text of this error.
     let without = container_of(&host, "without");
     let mut refused = begin(&host, &attach(&without));
     assert_eq!(refused.status, 500);
@@ -156,7 +156,7 @@ fn task_attach() {
         typed("d29yZAo="),
     ];
     assert_eq!(stream(&host, &input).status, 200);
-    // A later request continues.
+    // A second request continues the same input stream.
     assert_eq!(stream(&host, &[attached(&with), typed("Cg==")]).status, 200);
     let shown = text(&output.rest());
     assert!(
@@ -184,7 +184,8 @@ fn only_one_client_sends_input() {
         let record = recordio::encode(call.to_string().as_bytes());
         open.write_all(&record).unwrap();
     }
-    // Until its input has arrived, a second client could overtake the first one.
+    // Wait until the first client's input has arrived. Otherwise the second client could attach
+    // before it.
     until("the program repeats the input", || {
         (text(&session.chunk().unwrap()) == "x").then_some(())
     });

@@ -1,4 +1,4 @@
-//! Containers that are nested in those of tasks leave nothing behind.
+//! Tests that containers nested in a task's container leave nothing behind.
 
 use super::Host;
 use crate::support::framework::{Framework, little, task};
@@ -83,8 +83,8 @@ fn within(around: &Value, name: &str) -> Value {
     json!({ "value": name, "parent": around })
 }
 
-/// A server that accepts requests and never answers. Also returns a call that launches a container
-/// with a file from it.
+/// Starts a server that accepts connections but never responds. Also returns a call that launches a
+/// container which fetches a file from that server.
 fn never(kind: &str, id: &Value) -> (TcpListener, Value) {
     let server = TcpListener::bind("127.0.0.1:0").unwrap();
     let file = format!("http://{}/never", server.local_addr().unwrap());
@@ -120,7 +120,7 @@ fn no_container_starts_in_one_that_has_ended() {
         "{status} {text}"
     );
 
-    // A container ends while the files of another one, which is started in it, are fetched.
+    // Kill a container while the files of a container nested in it are still being fetched.
     assert_eq!(launch(&outer, "sleep 1000").0, 200);
     let kill_outer = || {
         host.call_agent(&about("KILL_NESTED_CONTAINER", &outer, None));
@@ -210,7 +210,7 @@ fn a_container_can_be_removed_once_its_files_can_be_deleted() {
 
 #[test]
 fn a_client_that_does_not_read_is_disconnected_and_does_not_stop_a_session() {
-    // More than the kernel buffers for a connection.
+    // More data than the kernel buffers for one connection.
     const BYTES: usize = 40_000_000;
     let host = Host::start(&["--max_stream_backlog_bytes=1000000"]);
     let mut framework = host.framework(false);

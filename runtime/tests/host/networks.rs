@@ -1,5 +1,5 @@
-//! Containers with networks of their own, through the plugins of the distribution. The cases run in
-//! namespaces of their own, so they do not touch the host's network.
+//! Tests containers that have their own networks, using the distribution's CNI plugins. Each test
+//! runs in its own namespaces, so it does not touch the host's network.
 
 use super::Host;
 use crate::support::framework::{Framework, amount, little, task};
@@ -11,7 +11,8 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::Command;
 
-/// What the plugins change is hidden behind a fresh file system.
+/// Mounts an empty file system over the plugins' state, so that their changes do not reach the
+/// host.
 const SCRIPT: &str = "mkdir -p /var/lib/cni && mount -t tmpfs tmpfs /var/lib/cni";
 
 const CONFIG: &str = r#"{
@@ -25,8 +26,8 @@ const CONFIG: &str = r#"{
 
 const SERVES: &str = "busybox nc -l -p 99 < /etc/hostname";
 
-/// Succeeds if the host name stands for an address in the network, and the name server is the
-/// agent's default.
+/// A script that succeeds if the container's host name resolves to an address in its network, and
+/// its name server is the agent's default.
 const NAME_RESOLVES: &str = "grep -qx 'nameserver 10.99.0.53' /etc/resolv.conf && \
                              busybox hostname -i | grep -q '^10.99.0.'";
 
@@ -130,7 +131,7 @@ fn own_port() -> Value {
 }
 
 fn a_foreign_port_is_refused(framework: &mut Framework, single: &Value) {
-    // An id of its own: the executor of a task that has failed runs a little longer.
+    // Use a new task id, because the executor of a failed task keeps running for a short time.
     let mut foreign = single.clone();
     foreign["task_id"]["value"] = json!("foreign");
     framework.launch(&[foreign]);
@@ -145,7 +146,7 @@ fn a_foreign_port_is_refused(framework: &mut Framework, single: &Value) {
 fn an_unknown_network_is_refused(host: &Host, previous: &Framework) {
     let mut unknown = task("unknown", "true", &little());
     unknown["container"] = json!({ "type": "MESOS", "network_infos": [{ "name": "red" }] });
-    // This framework has offers from before the restart.
+    // Tear down the previous framework, because it still holds offers from before the restart.
     previous.call("TEARDOWN", Value::Null);
     let mut framework = host.framework(true);
     framework.launch(&[unknown]);
@@ -158,7 +159,7 @@ fn an_unknown_network_is_refused(host: &Host, previous: &Framework) {
     );
 }
 
-/// Whether a server answers as the task does.
+/// Returns `Some` if the server at `address` gives the response that the task serves.
 fn answer(address: &str) -> Option<()> {
     let mut stream = TcpStream::connect(address).ok()?;
     stream.write_all(b"GET / HTTP/1.0\r\n\r\n").ok()?;

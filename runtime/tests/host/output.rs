@@ -23,7 +23,7 @@ const FILE_BYTES: usize = 64 << 10;
 struct Writer {
     sandbox: PathBuf,
     requests: usize,
-    /// All that it has written.
+    /// Everything that the task has written so far.
     written: String,
 }
 
@@ -88,7 +88,7 @@ impl Writer {
         format!("/files/{what}?path={sandbox}/stdout{query}")
     }
 
-    /// Waits until the agent serves exactly what is kept.
+    /// Waits until the agent returns exactly the output that rotation has kept.
     fn until_served(&self, host: &Host) {
         let first = self.first();
         let all = &self.written;
@@ -274,7 +274,8 @@ fn execute_delivers_all_output_unless_rotation_is_requested() {
 fn execute_reports_the_output_that_it_has_missed() {
     let host = Host::start(&["--output_file_size=4KB"]);
     let mut execute = tepui();
-    // No reader can keep up with a gigabyte in one step.
+    // Grow the file by a gigabyte at once, so that rotation deletes output before the reader can
+    // get it.
     let line = "truncate -s 1G stdout; until test -e stdout.4; do sleep 0.02; done; echo; echo end";
     execute.args(["execute", "--master", host.master(), "--command", line]);
     let done = execute

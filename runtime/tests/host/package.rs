@@ -11,7 +11,7 @@ use tepui_testkit::systemd::{Layout, SystemdHost};
 
 const RUNTIME: &str = env!("CARGO_MANIFEST_DIR");
 
-/// Prints the process of each unit that runs, and the program of that process.
+/// A script that prints the main process id and the executable of each running unit.
 const UNITS: &str = "for pid in $(systemctl show -P MainPID 'tepui-*.service'); do
     [ $pid = 0 ] || echo $pid $(readlink /proc/$pid/exe); done";
 
@@ -62,14 +62,16 @@ fn until_ok(host: &SystemdHost, lines: &str) -> String {
 
 /// Returns the process of the task on each host.
 fn until_running(hosts: &[SystemdHost; 2]) -> [String; 2] {
-    // That condition measures this machine: under load, a master's writes take over 100 ms.
+    // Ignore the `disk` condition, which depends on this machine: under load, a master's writes
+    // take over 100 ms.
     until_ok(&hosts[0], "tepui check --ignore disk");
     hosts
         .each_ref()
         .map(|host| until_ok(host, "pgrep -xf 'sleep 4321'"))
 }
 
-/// Only the agent is root. The master's user cannot change the agent's flags, and runs no task.
+/// Checks that only the agent runs as root, that the master's user cannot change the agent's flags,
+/// and that no task runs as that user.
 fn check_users(host: &SystemdHost) {
     let users = host.run(&format!(
         "{UNITS} | cut -d ' ' -f 1 | xargs ps -o user= | sort"
@@ -83,7 +85,8 @@ fn check_users(host: &SystemdHost) {
     ));
 }
 
-/// The agent runs already, and its cluster is secure, so it hides files from tasks.
+/// Checks that tasks can use libmesos as soon as its package is installed, although the agent is
+/// already running and, being in a secure cluster, hides files from tasks.
 fn add_library(host: &SystemdHost, packages: &Path) {
     host.install(&packages.join("tepui-libmesos_1_amd64.deb"), "/srv/lib.deb");
     host.run(
@@ -94,7 +97,8 @@ fn add_library(host: &SystemdHost, packages: &Path) {
     );
 }
 
-/// A typo stops the unit, and `tepui join` restarts it once the typo is fixed.
+/// Checks that a typo in the settings stops the unit, and that `tepui join` restarts it once the
+/// typo is fixed.
 fn mistype(host: &SystemdHost) {
     let file = "/var/lib/tepui/node/node.toml";
     host.run(&format!(
@@ -111,7 +115,7 @@ fn mistype(host: &SystemdHost) {
 
 fn upgrade(host: &SystemdHost, units: usize) {
     let before = host.run(UNITS);
-    // This is where an interrupted upgrade stops.
+    // Only unpack the package, to simulate an interrupted upgrade.
     host.run("dpkg --unpack /srv/tepui_2_amd64.deb");
     assert_eq!(host.run(UNITS).matches("(deleted)").count(), units);
     host.run("dpkg -i /srv/*_2_*.deb");
@@ -252,7 +256,8 @@ fn the_release_needs_only_glibc_2_34() {
         !refused.status.success() && why.contains("only 2.17"),
         "{why}"
     );
-    // Rust's standard library binds newer functions wherever the linker finds them.
+    // A binary built against glibc 2.39 or later requires that version, because Rust's standard
+    // library uses newer functions if the linker finds them.
     if run(Command::new("getconf").arg("GNU_LIBC_VERSION")).as_str() >= "glibc 2.39" {
         return skip("needs a machine with a glibc before 2.39");
     }

@@ -15,7 +15,7 @@ use std::os::unix::net::UnixStream;
 use std::process::{Child, Command, Stdio};
 use tepui_testkit::docker::Engine;
 
-/// The agent runs the images of `DOCKER` tasks itself.
+/// The flag that makes the agent run `DOCKER` tasks with its built-in containerizer.
 const WITHOUT_ENGINE: &str = "--containerizers=mesos";
 
 fn is_possible() -> bool {
@@ -62,7 +62,7 @@ fn images_have_high_ids_and_their_own_files_of_the_network() {
             pulling("user", line, &image),
             "TASK_FINISHED",
         );
-        // Write only if the file is not the host's.
+        // Compare inodes first, so that the task never writes to the host's own `/etc/hosts`.
         let inode = std::os::unix::fs::MetadataExt::ino(&fs::metadata("/etc/hosts").unwrap());
         let line = format!(
             "! ls -i /etc/hosts | grep -w {inode} && grep localhost /etc/hosts && \
@@ -206,7 +206,7 @@ fn logs_in(address: &str, image: &str, flag: &str) {
     run("stale", Some(login("expired")), "TASK_FINISHED");
 }
 
-/// Podman's service, with its files and mounts apart from the host's.
+/// A Podman service whose files and mounts are separate from the host's.
 struct Podman(Child);
 
 impl Drop for Podman {

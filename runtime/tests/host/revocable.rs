@@ -6,7 +6,8 @@ use crate::support::needs::is_root;
 use crate::support::until;
 use serde_json::json;
 
-/// Launches a task on revocable resources, which must be preempted. Returns whether it ran before.
+/// Launches a task on revocable resources, and waits until it is preempted. Returns whether it
+/// reached the running state first.
 fn runs_until_preempted(borrower: &mut Framework, id: &str) -> bool {
     let mut resources = little();
     for item in &mut resources {
@@ -28,7 +29,7 @@ fn runs_until_preempted(borrower: &mut Framework, id: &str) -> bool {
 
 #[test]
 fn unused_resources_are_lent_and_taken_back() {
-    // The agent takes the use of memory from cgroups.
+    // This test needs root, because the agent reads memory usage from cgroups.
     if !is_root() {
         return;
     }
@@ -61,12 +62,14 @@ fn unused_resources_are_lent_and_taken_back() {
         "{offer}"
     );
     borrower.accept(&offer, &json!([]));
-    // The agent may preempt a task during startup. It then pauses, so the next task usually runs.
+    // The agent may preempt a task before it starts running. It then pauses preemption, so the next
+    // task usually runs.
     let preempted =
         (1..=10).find(|count| runs_until_preempted(&mut borrower, &format!("borrower-{count}")));
     let preempted = f64::from(preempted.expect("one of the tasks runs"));
     assert_eq!(host.metric("slave/executors_preempted"), preempted);
-    // The borrower may hold the offer that the owner needs.
+    // Disconnect the borrowing framework, because it may hold the offer that the owning framework
+    // needs.
     drop(borrower);
     // The owner's task is not touched.
     owner.launch(&[task("other", "true", &little())]);

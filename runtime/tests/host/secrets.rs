@@ -76,7 +76,7 @@ fn with_secrets(name: &str, line: &str, first: &Value, second: &Value) -> Value 
     task
 }
 
-/// Looks in all pages and files of the master and the agent.
+/// Checks that no secret value appears in any page or file of the master or the agent.
 fn nothing_is_told(host: &Host) {
     let master = host.master();
     let agent = host.agent();

@@ -1,4 +1,4 @@
-//! Hostile tasks on the agent of a secure cluster, which is root.
+//! Tests malicious tasks on an agent that runs as root in a secure cluster.
 
 use crate::support::framework::{Framework, amount, default_executor, little, task};
 use crate::support::needs::{apart, available, is_root};
@@ -12,8 +12,8 @@ use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use tepui_testkit::identity::{Identity, saved_token};
 
-/// Opens a file and the directories on the way to it to all users, so that permissions protect
-/// nothing.
+/// Makes a file and its parent directories accessible to all users, so that the test does not rely
+/// on file permissions.
 fn expose(cluster: &SecureCluster, file: &Path) {
     for path in file
         .ancestors()
@@ -110,7 +110,8 @@ fn neither_the_fetcher_nor_a_volume_reaches_hidden_files() {
         return;
     }
     let mut cluster = SecureCluster::new(None);
-    // A task with a hidden volume is refused before anything is asked of the engine.
+    // A socket that never responds is enough as Docker Engine, because a task that mounts a hidden
+    // path is refused before the engine is contacted.
     let _engine = UnixListener::bind(cluster.path("engine")).unwrap();
     let engine = format!(
         "--set=agent.docker_socket={}",
@@ -223,7 +224,8 @@ fn an_executor_finds_the_volumes_of_its_own_tasks_only() {
     );
 }
 
-/// Each of two executors with this `container` can act only as itself, and this process as neither.
+/// Starts two executors with this `container`. Checks that each can act only as itself, and that
+/// the test process can act as neither.
 fn executors_are_told_apart(cluster: &SecureCluster, container: &Value) {
     let mut framework = puppet::framework(cluster, "web");
     let [one, other] = ["one", "other"].map(|name| {

@@ -1,4 +1,4 @@
-//! What containers use is shown beside what they may use.
+//! Tests that the agent reports each container's resource usage along with its limits.
 
 use super::Host;
 use crate::support::framework::{amount, default_executor, little, task};
@@ -19,7 +19,7 @@ fn is_ready(host: &Host) {
     });
 }
 
-/// The first container of `/containers`, once `is_complete`.
+/// Waits until the first container in `/containers` satisfies `is_complete`, and returns it.
 fn statistics(host: &Host, is_complete: impl Fn(&Value) -> bool) -> Value {
     until("the container is measured", || {
         let containers = http_json(host.agent(), "/containers")?;

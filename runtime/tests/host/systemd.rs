@@ -1,4 +1,4 @@
-//! The agent as a service of a real systemd, with the unit of the guide.
+//! Runs the agent under a real systemd, with the unit file from the manual setup guide.
 
 use crate::support::cluster::Cluster;
 use crate::support::framework::{Framework, little, task};
@@ -9,7 +9,7 @@ use tepui_testkit::systemd::{Layout, SystemdHost};
 
 const GUIDE: &str = include_str!("../../docs/cluster/manual-setup.md");
 
-/// Fields are dropped in this order.
+/// The order of the fields matters, because they are dropped in this order.
 struct Service {
     framework: Framework,
     host: SystemdHost,
@@ -17,7 +17,8 @@ struct Service {
 }
 
 impl Service {
-    /// Starts a master outside of the host, and the agent in it. `more` is added to the unit.
+    /// Starts a master outside the systemd host, and the agent inside it. `more` is appended to the
+    /// unit file.
     fn start(test: &str, layout: Layout, more: &str) -> Option<Service> {
         if !apart(module_path!(), test, "") {
             return None;
@@ -44,7 +45,8 @@ impl Service {
         };
         let verify = "systemd-analyze verify tepui-agent.service 2>&1";
         assert_eq!(service.host.run(verify), "");
-        // A master on this host creates the parent of the agent's work directory.
+        // Also run a master on this host first, so that the parent of the agent's work directory
+        // already exists, created by the master.
         let master = "systemd-run tepui master --ip=127.0.0.1 --work_dir=/srv/master";
         service.host.run(master);
         until("the master has a mark", || {
@@ -73,7 +75,8 @@ impl Service {
     }
 }
 
-/// `tracking` begins the line in `/proc/PID/cgroup` by which systemd finds a service's processes.
+/// `tracking` is the prefix of the line in `/proc/PID/cgroup` that systemd uses to track a
+/// service's processes.
 fn tasks_and_their_watchdog_outlive_the_unit(test: &str, layout: Layout, tracking: &str) {
     let Some(mut service) = Service::start(test, layout, "") else {
         return;

@@ -12,7 +12,8 @@ use tepui_testkit::docker::Engine;
 
 const ROLE: &str = "web";
 
-/// Reserved disk; a volume at `data` if it has an id.
+/// A reserved disk resource. If `volume` is given, it is a persistent volume with that id, mounted
+/// at `data`.
 fn disk(mib: f64, volume: Option<&str>) -> Value {
     let mut disk = amount("disk", mib);
     disk["reservations"] = json!([{ "type": "DYNAMIC", "role": ROLE }]);
@@ -68,8 +69,8 @@ fn a_task_is_not_ended_for_what_its_volume_contained_before() {
     assert_eq!(failed["reason"], "REASON_CONTAINER_LIMITATION_DISK");
     std::fs::remove_file(host.path(format!("agent/volumes/roles/{ROLE}/v/file"))).unwrap();
 
-    // This task is killed only because of its sandbox, which is measured after the task has
-    // started.
+    // The volume is empty now, so this task can only exceed its quota through its sandbox, which is
+    // measured after the task has started.
     let line = "head -c 3000000 /dev/urandom > file; sleep 1000";
     launch_on_volume(&mut framework, task("second", line, &resources));
     let failed = framework.until("second", "TASK_FAILED");

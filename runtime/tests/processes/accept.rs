@@ -50,12 +50,11 @@ impl Clients {
         assert!(status.success(), "{script}: {status}\n{said}");
     }
 
-    /// As [`Clients::pass`], with the script's log in `log`, from an address that redirects clients
-    /// to the leader. pymesos reports one disconnection to its scheduler when a master asks it to
-    /// try again, and two for a redirect: that of the old connection, and that of a connection to
-    /// the same master that it opens before it follows the redirect. A script that counts
-    /// disconnections sees these with any master. It may report no other failure, and no other
-    /// disconnection.
+    /// Like [`Clients::pass`], but `master` redirects clients to the leader, and the script's log
+    /// is written to `log`. The script is allowed to fail on its count of disconnections, but on
+    /// nothing else. pymesos reports extra disconnections with any master: one when the master asks
+    /// it to retry, and two for a redirect (the old connection, and a second one that it opens to
+    /// the same master before following the redirect). No other disconnections are allowed.
     fn pass_sent_on(&self, script: &str, master: &str, log: &Path) {
         let mut command = self.command(&self.scripts.join(script), master);
         let file = std::fs::File::create(log).unwrap();
@@ -104,11 +103,11 @@ const FLAGS: [&str; 3] = [
     "--resources=cpus:4;mem:4096;disk:4096;ports:[31000-32000]",
 ];
 
-/// A master that is not the leader, and knows which one is.
+/// Returns a master that is not the leader, once that master can redirect to the leader.
 fn follower(masters: &[String]) -> &str {
     let leader = until("a master leads", || masters.iter().position(|at| leads(at)));
     let other = &masters[(leader + 1) % masters.len()];
-    // Two masters are enough for a ready cluster. The third may not listen yet.
+    // The cluster is ready with two masters, so the third may not be listening yet.
     until("the follower knows the leader", || {
         http_get(other, "/tepui/v1/ready")
     });
@@ -168,7 +167,8 @@ fn real_clients_work_with_a_secret_from_a_named_network() {
         };
         let token = cluster.says(&["token", "create", "--principal", name]);
         command.envs([("PRINCIPAL", name), ("SECRET", token.trim())]);
-        // task_processing reads logs from the URL in the offer, which has https.
+        // The task_processing client reads logs from the HTTPS URL in the offer, so it must trust
+        // the cluster's CA.
         command.env("REQUESTS_CA_BUNDLE", cluster.authority_file());
         command
             .env("PYTHONPATH", &named)
@@ -178,8 +178,9 @@ fn real_clients_work_with_a_secret_from_a_named_network() {
     }
 }
 
-/// Runs one of our own scripts, which prints when the leader is to be killed. The killed master is
-/// started again, as by a supervisor, since the client may not have another address.
+/// Runs one of our own scripts, and kills the leader when the script's output asks for it. The
+/// killed master is restarted, as a supervisor would do, because the client may have no other
+/// master's address.
 fn leader_dies(script: &str) {
     let Some(clients) = Clients::here() else {
         return;

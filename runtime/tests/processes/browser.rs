@@ -68,8 +68,8 @@ fn launch(cluster: &Cluster) -> Framework {
     shop
 }
 
-/// Starts both schedulers, with an app and two jobs. These start no task, because the scripts count
-/// tasks.
+/// Starts both schedulers, with one app and two jobs. None of them launches a task, because the
+/// browser scripts count the tasks.
 fn schedule(cluster: &Cluster) -> [Node; 2] {
     let directory = cluster.directory();
     let leader = cluster.leader();

@@ -1,5 +1,5 @@
-//! Bit rot in the middle of a real master's journal. It is repaired from the peers; without peers
-//! the master stops with a clear message. Clients never get damaged data.
+//! Tests bit rot in the middle of a real master's journal. The master repairs it from its peers, or
+//! stops with a clear message if it has none. Clients never receive damaged data.
 
 use crate::support::cluster::Cluster;
 use crate::support::{flip, journal_of};

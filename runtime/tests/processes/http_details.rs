@@ -68,8 +68,9 @@ fn connections_that_wait_are_kept() {
     let mut used = open(&master);
     assert_eq!(get(&mut used, "/version").status, 200);
     let mut reserve = open(&master);
-    // The master closes this connection when the timeout for a native peer's hello expires. By
-    // then, the other connections have waited longer.
+    // Start a native protocol handshake but never finish it, and wait for the master to time it
+    // out. The two HTTP connections have then been idle for longer than that timeout, and must
+    // still work.
     let mut native = open(&master);
     native.write_all(&PREFACE[..1]).unwrap();
     let end = native.reader.read_to_end(&mut Vec::new());

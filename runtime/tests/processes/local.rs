@@ -121,7 +121,7 @@ fn execute_into(masters: &[String], directory: &Path, stdout: Stdio, line: &str)
         .arg(format!("--command={line}"))
         .stdout(stdout);
     let mut executing = Running::start(&mut command, &directory.join("lost.log"));
-    // The pipe's other end must be closed in this process too.
+    // Drop the command, which still holds this process's copy of the pipe's other end.
     drop(command);
     (executing.wait(), executing.log_text())
 }
@@ -303,7 +303,7 @@ fn a_cluster_is_not_started_with_another_number_of_masters() {
 fn a_full_disk_is_named() {
     let disk = Directory::new();
     let state = Directory::new();
-    // The disk is mounted for the started processes only, and is gone with them.
+    // The small disk is visible only to the started processes, and disappears when they exit.
     let mount = "mount -t tmpfs -o size=1m tmpfs \"$0\" && exec \"$@\"";
     let on_small_disk = |program: &OsStr| {
         let mut command = Command::new("unshare");
@@ -334,7 +334,7 @@ fn the_temporary_directory_is_deleted_when_the_terminal_is_closed() {
     for signal in [Signal::SIGHUP, Signal::SIGQUIT] {
         let directory = Directory::new();
         let (mut running, _) = local(directory.path(), 1, &["--agents=1"]);
-        // One entry is the log.
+        // Subtract one for the log file.
         let directories = || fs::read_dir(directory.path()).unwrap().count() - 1;
         assert_eq!(directories(), 1);
         running.signal(signal);
@@ -439,7 +439,8 @@ fn tasks_of_other_users_reach_their_files_in_a_new_work_directory() {
     let directory = Directory::new();
     let work_dir = directory.path().join("new/work");
     let port = free_stretch(2);
-    // With this umask, the parent of the work directory would be closed too.
+    // With this umask, the newly created parent of the work directory would be inaccessible to
+    // other users too.
     let mut command = Command::new("sh");
     command.args(["-c", r#"umask 077; exec "$0" "$@""#]);
     command.arg(binary()).arg("local").arg("--work_dir");

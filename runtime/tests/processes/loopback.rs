@@ -1,6 +1,6 @@
-//! Three masters and two agents as real processes: 50 tasks, the leader killed with -9 twice, an
-//! agent once. No running task is lost or run twice, no acknowledged registry write is lost,
-//! offers flow again after each kill.
+//! Runs three masters and two agents as real processes, with 50 tasks. The leader is killed with
+//! SIGKILL twice, and an agent once. No running task may be lost or run twice, no acknowledged
+//! registry write may be lost, and offers must resume after each kill.
 
 use crate::support::cluster::Cluster;
 use crate::support::{WAIT_TIMEOUT, http_json, nothing_left, until};

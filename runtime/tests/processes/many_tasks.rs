@@ -1,4 +1,4 @@
-//! A small run of the measurement with which the report `tasks` is made.
+//! Runs a small version of the measurement that produces the `tasks` report.
 
 use crate::support::tepui;
 use serde_json::Value;

@@ -13,7 +13,8 @@ use tepui_node::net::dial::connect;
 use tepui_node::net::framing::encode_frame;
 use tokio::io::AsyncWriteExt;
 
-/// Three masters, whose marks are in the directory `state` of the cluster.
+/// Starts three masters that keep their marks, the files that reveal lost writes, in the cluster's
+/// `state` directory.
 fn three() -> Cluster {
     let mut cluster = Cluster::new(3, None);
     cluster.start_masters(&[&format!("--state_dir={}", cluster.path("state").display())]);
@@ -43,8 +44,8 @@ fn until_logged(cluster: &Cluster, text: &str) {
     until(&format!("'{text}' is logged"), || cluster.logs().find(text));
 }
 
-/// The third master misses twenty writes, and the disk of the first is replaced by a copy without
-/// them. So these two are a majority that lacks acknowledged writes.
+/// Builds a cluster in which a majority lacks acknowledged writes: the third master misses twenty
+/// writes, and the first master's disk is replaced by an older copy without them.
 fn set_back() -> Cluster {
     let mut cluster = three();
     write(&cluster, 1);
@@ -149,7 +150,8 @@ async fn a_frame_with_the_highest_ballot_of_all_changes_nothing() {
         let address = cluster.address(master).to_owned();
         let start = Instant::now();
         loop {
-            // The real master 2 connects again, and may replace this link before the frame is read.
+            // Retry in a loop, because the real master 2 reconnects and may replace this connection
+            // before the frame is read.
             let mut stream = connect(&address, Kind::Master(proposer)).await.unwrap();
             stream.write_all(&frame).await.unwrap();
             stream.flush().await.unwrap();

@@ -27,7 +27,7 @@ use tepui_sim::record::{Entry, Start};
 use tepui_sim::run::{Options, Plan, Run};
 use tepui_sim::world::World;
 
-/// Records effects as bytes, and ends the node as the production ports do.
+/// Records effects as bytes, and stops the node on the same effects as the production ports.
 struct Recorder<M: Machine> {
     effects: Vec<Vec<u8>>,
     is_end: fn(&M::Effect) -> bool,
@@ -56,7 +56,7 @@ enum Node {
     Scheduler(Loop<Scheduler>),
 }
 
-/// A scheduler with any logic.
+/// Wraps any scheduler logic as a node.
 struct Scheduler(Box<dyn Framework>);
 
 impl Machine for Scheduler {
@@ -137,7 +137,8 @@ where
     M::Effect: serde::Serialize,
 {
     let input = wire::decode(input).expect("an input that was recorded");
-    // If an effect ends the node, it is the last one, here as in the recording.
+    // Ignore the result. If an effect stops the node, it is the last effect, both here and in the
+    // recording.
     let _ = node.handle(now, input);
     std::mem::take(&mut node.ports_mut().effects)
 }

@@ -45,7 +45,8 @@ fn links(cluster: &Cluster, master: usize) -> usize {
     open.count()
 }
 
-/// Drops the packets in these directions until the masters have given up the dead links.
+/// Drops packets in the given directions until the masters have closed the dead connections, and
+/// then restores the network.
 fn cut_and_heal(mut cluster: Cluster, ways: &[(usize, usize)]) -> std::io::Result<()> {
     cluster.start_masters(&[]);
     cluster.leader();
@@ -56,8 +57,8 @@ fn cut_and_heal(mut cluster: Cluster, ways: &[(usize, usize)]) -> std::io::Resul
     };
     until("all masters are linked", || all_linked(&cluster));
     cluster.network.as_mut().unwrap().cut(ways)?;
-    // Without our timeouts the host would retransmit for 15 minutes, at longer and longer
-    // intervals, and need as long again to notice that packets arrive.
+    // Without Tepui's TCP timeouts, the kernel would retransmit for 15 minutes at growing
+    // intervals, and could take as long again to notice that the network is back.
     until("the dead links of master 1 are given up", || {
         (links(&cluster, 0) == 0).then_some(())
     });

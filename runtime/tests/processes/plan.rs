@@ -83,7 +83,8 @@ fn every_command_takes_a_live_cluster(master: &str) {
     assert_eq!(fit["classes"][0]["count"], 4, "{fit}");
     let fragmentation = of_live(master, &["fragmentation"]);
     assert_eq!(fragmentation["idle"]["cpus"], 300, "{fragmentation}");
-    // Too little for another task like the running ones.
+    // The remaining 0.3 CPUs are stranded, because they are too few for another task like the
+    // running ones.
     assert_eq!(fragmentation["stranded"]["cpus"], 300, "{fragmentation}");
     let replay = of_live(master, &["replay", "--policy", "BestFit"]);
     assert_eq!(

@@ -1,4 +1,4 @@
-//! A busy leader stays the leader, whatever clients do.
+//! Tests that heavy client load does not make the leader lose its leadership.
 
 use crate::support::cluster::Cluster;
 use crate::support::framework::Framework;
@@ -15,8 +15,9 @@ use tepui_testkit::client::Api;
 /// Schedulers that launch at the same time, each on resources that are reserved for its role.
 const SCHEDULERS: usize = 4;
 
-/// How many tasks each scheduler launches in one call. A master sends no heartbeat while it handles
-/// a call, and without optimisation 10,000 tasks take it half of its lease on a free core.
+/// The number of tasks that each scheduler launches in one call. A master sends no heartbeats while
+/// it handles a call. In an unoptimised build, handling 10,000 tasks takes half of the leader's
+/// lease even on an idle core.
 const TASKS: usize = if cfg!(debug_assertions) {
     2_000
 } else {
@@ -32,21 +33,25 @@ const LONG_BYTES: usize = 15 << 20;
 const IDLE_CLIENTS: usize = 3_000;
 
 fn cluster() -> Cluster {
-    // Agents are paused for as long as this host needs, and must not become unreachable.
+    // Use a long ping timeout. The agents are paused for however long the test takes on this host,
+    // and must not become unreachable.
     let mut cluster = Cluster::with_masters(3, &["--agent_ping_timeout=10mins"]);
-    // Real masters do not share their cores with clients, or with a compiler. All threads of a
-    // master get the same priority, so its requests still compete with its heartbeats.
+    // Raise the masters' priority, because real masters do not share their cores with clients or a
+    // compiler. All threads of a master get the same priority, so its requests still compete with
+    // its heartbeats.
     for master in &cluster.masters {
         let threads = fs::read_dir(format!("/proc/{}/task", master.pid().unwrap()));
         for thread in threads.unwrap().flatten() {
             let id = thread.file_name().to_str().unwrap().parse().unwrap();
-            // Only root can raise the priority. For other users the test is harder to pass.
+            // Ignore errors: only root can raise a priority. For other users, the test is merely
+            // harder to pass.
             let _ = setpriority_process(Pid::from_raw(id), -20);
         }
     }
     let reserved = (0..SCHEDULERS).map(|n| format!("cpus(role-{n}):100;mem(role-{n}):20000"));
     let resources = format!("--resources={}", reserved.collect::<Vec<_>>().join(";"));
-    // A leader closes the connection of a paused agent that gets the tasks of two schedulers.
+    // Use one agent per scheduler. If a paused agent received the tasks of two schedulers, the
+    // leader would close its connection.
     (0..SCHEDULERS).for_each(|_| cluster.add_agent(&[&resources]));
     cluster
 }

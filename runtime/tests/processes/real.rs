@@ -12,7 +12,8 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-/// The commands would create a file. The timeouts are long, because the host may be busy.
+/// The tasks' commands would create a file if they were really run. The timeouts are long, because
+/// the host may be busy.
 const SCENARIO: &str = r#"
 cluster:
   agents: 2

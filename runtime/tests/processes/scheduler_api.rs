@@ -121,7 +121,8 @@ fn malformed_calls_are_answered_as_captured() {
             let name = pair[0].as_str().unwrap().to_lowercase();
             let value = match name.as_str() {
                 "date" => continue,
-                // The text contains ids of another length.
+                // The body's length differs from the capture, because our ids have a different
+                // length.
                 "content-length" => expected.1.len().to_string(),
                 _ => pair[1].as_str().unwrap().to_owned(),
             };

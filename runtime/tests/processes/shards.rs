@@ -6,7 +6,7 @@ use crate::support::tepui;
 use std::fs;
 use std::path::Path;
 
-/// Fails with the seeds in which the power cut happens to hit the leader.
+/// A scenario that fails for those seeds in which the power cut happens to hit the leader.
 const SCENARIO: &str = "
 cluster: { masters: 3, agents: 1 }
 faults:
@@ -40,7 +40,7 @@ fn sharded() -> tempfile::TempDir {
 #[test]
 fn merged_shards_give_the_summary_of_one_run() {
     let directory = sharded();
-    // Only the speed differs.
+    // The outputs must be equal, except for the reported speed.
     let lines = |text: &str| -> Vec<String> {
         let lines = text.lines().filter(|line| !line.contains("events/s"));
         lines.map(String::from).collect()
@@ -82,7 +82,8 @@ fn missing_damaged_and_foreign_shards_are_named() {
     fails("merge 1 other 3", 2, "from different runs");
     fails("merge other", 1, "missing or ended early: 1, 3.");
 
-    // This change does not show in the run of the first seed.
+    // The merge must detect a different scenario even if the difference does not affect the run of
+    // the first seed.
     let varied = format!("{SCENARIO}variants: [ {{ name: rare, share: 1% }} ]");
     fs::write(directory.join("a.yaml"), varied).unwrap();
     let (_, other) = sim(directory, "run a.yaml --seeds 5..24 --shard 2/3");

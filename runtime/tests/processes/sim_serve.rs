@@ -78,7 +78,8 @@ fn a_scheduler_that_forgets_its_id_when_it_is_killed_is_caught() {
 #[test]
 fn a_scheduler_that_ignores_missing_heartbeats_is_caught() {
     let directory = Directory::new();
-    // The tasks fill the agent. So there is no offer whose answer would reveal the loss.
+    // The tasks fill the agent, so the scheduler receives no more offers. It therefore sends no
+    // call whose failure would reveal that the leader is gone.
     let text = "cluster: { masters: 3, agents: 1, resources: 'cpus:1.5;mem:384' }\n\
                 faults: [ { when: { task-running: 3 }, after: 1s, power_cut: leader } ]\n\
                 liveness: { after: 20s, within: 5s }";
@@ -174,7 +175,7 @@ fn the_scheduler_ends_with_a_simulator_that_is_killed() {
     assert_eq!(version.status, 200);
     served.kill().unwrap();
     served.wait().unwrap();
-    // The pipe ends with the last process that can write to it.
+    // Reading to the end waits until every process that holds the pipe has exited.
     let mut rest = String::new();
     log.read_to_string(&mut rest).unwrap();
     assert!(!rest.contains("survived"));

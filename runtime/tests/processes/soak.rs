@@ -1,5 +1,5 @@
-//! A few rounds of random faults on real processes, from a fixed seed: what `tepui-reports soak`
-//! does for hours.
+//! Runs a few rounds of random faults on real processes, from a fixed seed. `tepui-reports soak`
+//! runs the same test for hours.
 
 use crate::support::Directory;
 use std::sync::Arc;

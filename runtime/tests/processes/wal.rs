@@ -219,7 +219,8 @@ fn a_journal_that_lost_its_end_or_was_set_back_is_noticed_by_its_mark() {
         "all of it is gone"
     );
 
-    // After a loss, new records are accepted. So is a journal without a mark, as on another host.
+    // After records were lost, the journal must accept new ones. A journal that has no mark, as
+    // after a move to another host, must open too.
     fs::remove_file(journals(&log).remove(0)).unwrap();
     let (mut wal, _) = open_marked(directory.path());
     wal.append(WriteSequence(1), &"all", true);

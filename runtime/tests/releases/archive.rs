@@ -50,8 +50,8 @@ pub fn pack(directory: &Path, file: &Path) {
     archive.into_inner().unwrap().finish().unwrap();
 }
 
-/// Turns the zeros at the end of a file into a hole, which keeps its contents. Journals are
-/// preallocated, and their megabytes of zeros would be unpacked by every test.
+/// Turns the trailing zeros of a file into a hole, without changing its contents. Journals are
+/// preallocated, so every test would otherwise unpack megabytes of zeros.
 fn make_sparse(path: &Path) {
     let bytes = fs::read(path).unwrap();
     let used = bytes.iter().rposition(|byte| *byte != 0);

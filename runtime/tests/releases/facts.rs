@@ -1,12 +1,12 @@
-//! Turns answers into sets of lines. An answer is compatible with a frozen one if it has all of the
-//! frozen lines, so additions pass.
+//! Turns responses into sets of lines, called facts. A response is compatible with that of a frozen
+//! release if it contains all the frozen facts, so additions are allowed.
 
 use serde_json::Value;
 use std::collections::BTreeSet;
 
 pub type Facts = BTreeSet<String>;
 
-/// The fact of a field that is `null`. A later release may give it any type.
+/// The type recorded for a field that is `null`. A later release may give that field any type.
 const ANY: &str = ": any";
 
 /// The frozen facts that are missing from the current ones.
@@ -50,7 +50,8 @@ pub fn values(path: &str, value: &Value, facts: &mut Facts) {
         Value::Null => {}
         Value::Array(items) => {
             for (index, item) in items.iter().enumerate() {
-                // Items with a name may change their order, and get new neighbours.
+                // Identify list items by name where possible, so that reordering them or adding
+                // others is compatible.
                 let name = ["id", "name", "role"].iter().find_map(|key| item.get(key));
                 let name = name.map_or_else(|| index.to_string(), Value::to_string);
                 values(&format!("{path}[{name}]"), item, facts);
@@ -117,7 +118,7 @@ fn notes(description: &str) -> impl Iterator<Item = String> {
         let items = match label {
             "env" => text.split('=').take(1).collect(),
             "possible values" => text.split(", ").collect(),
-            // A default with spaces is prose, which may be reworded.
+            // Skip a default that contains spaces. It is a description, which may be reworded.
             "default" if !text.contains(' ') => vec![text],
             _ => Vec::new(),
         };

@@ -1,4 +1,5 @@
-//! Writes the directory of a release, by driving its binary from outside.
+//! Freezes a release: runs its binary, and stores its files and responses in a directory for later
+//! compatibility tests.
 
 use crate::nodes::{AGENTS, HOSTS, MASTERS, Nodes, SCHEDULERS};
 use crate::probe::{self, Probe};
@@ -26,13 +27,14 @@ fn freeze() {
         return;
     }
 
-    // The release gets its name only when it is complete.
+    // Work in a temporary directory, and rename it only when the frozen release is complete.
     let draft = tempfile::tempdir_in(releases()).unwrap();
     let secure = write_secure(&binary, draft.path());
     let mut contents = write_state(&binary, &commit, draft.path());
     let mut cluster = Vec::new();
     let mut commands = Vec::new();
-    // A fact is frozen only if it holds every time, and for both kinds of users.
+    // Record several times, as root and as an ordinary user. Only facts that hold in every run are
+    // frozen.
     for user in [None, Some(ORDINARY_USER), None] {
         let mut nodes = frozen::unpack(draft.path(), &binary);
         if let Some(id) = user {
@@ -61,12 +63,13 @@ fn list(name: &str) -> Vec<Probe> {
     probe::parse(&fs::read_to_string(releases().join(format!("probes/{name}.txt"))).unwrap())
 }
 
-/// Runs a list of probes, and keeps the facts that the earlier runs in `recorded` had too.
+/// Runs a list of probes, and keeps in `recorded` only the facts that all runs so far have in
+/// common.
 fn record(nodes: &mut Nodes, name: &str, recorded: &mut Vec<Probe>) {
     let mut answered = probe::run(nodes, &list(name));
     for (now, before) in answered.iter_mut().zip(&*recorded) {
         now.facts.retain(|fact| before.facts.contains(fact));
-        // The reason for a wait is prose, which may be reworded.
+        // Do not freeze the reason for a wait. It is a description, which may be reworded.
         now.facts.retain(|fact| !fact.contains(".why = "));
         let has_contents = now.line.starts_with("values") || now.line.starts_with("words");
         let is_empty = now.facts.iter().all(|fact| fact.starts_with("Content-"));
@@ -75,14 +78,16 @@ fn record(nodes: &mut Nodes, name: &str, recorded: &mut Vec<Probe>) {
     *recorded = answered;
 }
 
-/// Fills a new cluster, and packs its files. Returns what it answered about its contents.
+/// Fills a new cluster with data, and packs its files. Returns the recorded responses that describe
+/// that data.
 fn write_state(binary: &Path, commit: &str, release: &Path) -> Vec<Probe> {
     let mut nodes = Nodes::new(binary);
     let agent = with_another_boot(binary, release);
     nodes.masters = &MASTERS[..1];
     nodes.start(&[nodes.masters, &SCHEDULERS].concat(), binary);
     nodes.start(&AGENTS, &agent);
-    // Everything is stored twice: once for the snapshot, and once for the journal after it.
+    // Store everything twice, so that one copy ends up in the snapshot and the other in the journal
+    // after it.
     for round in ["early", "late"] {
         nodes.variables.insert("round".into(), round.into());
         probe::run(&mut nodes, &list("write"));
@@ -111,7 +116,8 @@ fn write_state(binary: &Path, commit: &str, release: &Path) -> Vec<Probe> {
     contents
 }
 
-/// Packs the files of a new secure cluster. Returns what it answers each time that it has them.
+/// Packs the files of a new secure cluster. Returns the responses that the cluster gives every time
+/// it is started from these files.
 fn write_secure(binary: &Path, release: &Path) -> Vec<Probe> {
     let host = with_another_boot(binary, release);
     let mut recorded = Vec::new();
@@ -126,8 +132,8 @@ fn write_secure(binary: &Path, release: &Path) -> Vec<Probe> {
     recorded
 }
 
-/// A script that runs the binary with a made-up boot id. Agents store that id, and the tests must
-/// see a rebooted host everywhere, also on the host that froze the release.
+/// Writes a script that runs the binary with a fake boot id. Agents store the boot id, and the
+/// tests must always see a rebooted host, even on the host that froze the release.
 fn with_another_boot(binary: &Path, directory: &Path) -> PathBuf {
     let script = directory.join("agent");
     let id = "00000000-0000-4000-8000-000000000000\n";
@@ -142,8 +148,9 @@ fn with_another_boot(binary: &Path, directory: &Path) -> PathBuf {
     script
 }
 
-/// Rescues the only master from its saved registry, and adds the others. Then each has a snapshot.
-/// One that is taken in normal operation comes with thousands of entries, which do not compress.
+/// Rescues the only master from its saved registry, and then adds the other masters, so that each
+/// has a snapshot. A snapshot taken in normal operation would come with thousands of log entries,
+/// which do not compress.
 fn grow_from_snapshot(nodes: &mut Nodes, binary: &Path) {
     frozen::rescue(nodes, "saved-early.tepui");
     nodes.start(&MASTERS[..1], binary);
@@ -167,7 +174,7 @@ fn copy_example(commit: &str, release: &Path) {
     let targets = "autobins = false\nautotests = false\n\n\
                    [lib]\npath = \"../example.rs\"\ndoctest = false\n\n[dependencies]";
     let text = text.replace("\n[dependencies]", targets);
-    // Later lints do not apply to frozen code.
+    // Remove the workspace lints, because lints added later must not apply to frozen code.
     let text = text.replace("\n[lints]\nworkspace = true\n", "");
     fs::write(manifest, text).unwrap();
     fs::write(release.join("example.rs"), EXAMPLE.trim_start()).unwrap();

@@ -18,7 +18,8 @@ fn all() -> Vec<PathBuf> {
     found
 }
 
-/// The releases that also have a secure cluster, a recording and a saved volume.
+/// The frozen releases from 0.2.0 on, which also include a secure cluster, a flight recording and a
+/// saved volume.
 pub fn since_0_2_0() -> Vec<PathBuf> {
     let mut found = all();
     found.retain(|directory| !directory.ends_with("f8ef5294"));
@@ -51,10 +52,12 @@ pub fn rescue(nodes: &mut Nodes, file: &str) {
 
 pub fn replay(nodes: &mut Nodes, release: &Path, name: &str) {
     let recording = archive::read_text(&release.join(format!("{name}.txt.gz")));
-    // With this default, a release accepted heads of up to twice the size. The limit is exact now.
+    // An intended change of default: with 256 KiB, earlier releases accepted request heads of up to
+    // twice that size. The limit is now exact, so the default was doubled.
     let limit = |bytes: u32| format!("--max_request_head_bytes VALUE default: {bytes}");
     let recording = recording.replace(&limit(256 << 10), &limit(512 << 10));
-    // With this default, a release said "survives" after trying only some of the losses.
+    // An intended change of default: with 10 draws, earlier releases reported "survives" after
+    // trying only some of the losses.
     let recording = recording.replace("--draws VALUE default: 10", "--draws VALUE");
     probe::run(nodes, &probe::parse(&recording));
 }
@@ -63,7 +66,8 @@ pub fn replay(nodes: &mut Nodes, release: &Path, name: &str) {
 fn work_directories_open_whole_and_the_cluster_answers_as_before() {
     for release in all() {
         let mut nodes = unpack(&release, current());
-        // A framework has a `reregistered_time` only if an agent reported it before it subscribed.
+        // Start the schedulers only after an agent has reported their frameworks. Otherwise the
+        // frameworks would lack the `reregistered_time` that was recorded.
         nodes.start(&[&MASTERS[..], &AGENTS].concat(), current());
         let reported = "status 200 GET master-1 /frameworks => /frameworks/0/id>reported";
         probe::run(&mut nodes, &probe::parse(reported));
@@ -147,7 +151,8 @@ fn an_agent_finds_containers_by_their_records() {
         let records = Vec::from_iter(records.map(|path| (fs::read(&path).unwrap(), path)));
         assert!(!records.is_empty());
 
-        // The name of the agent's directory for records depends on the path of its work directory.
+        // Start the agent once to find its directory for container records, whose name depends on
+        // the path of its work directory.
         nodes.start(&["agent-1"], current());
         probe::run(&mut nodes, &probe::parse("status 200 GET agent-1 /state"));
         let run = fs::read_link(nodes.directory().join("agent-1/meta/run")).unwrap();
@@ -177,7 +182,8 @@ fn an_agent_finds_containers_by_their_records() {
     }
 }
 
-/// Replaces what a record says about the host on which it was written.
+/// Rewrites the host-specific fields of a container record, so that it points at this process id
+/// and sandbox.
 fn point_at(record: &mut Value, pid: u32, sandbox: &Path) {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
     let start_ticks: u64 = stat.split(' ').nth(21).unwrap().parse().unwrap();

@@ -1,4 +1,5 @@
-//! What earlier releases stored still opens, and what they answered is still answered.
+//! Tests compatibility with earlier releases: their stored data must still open, and their requests
+//! must get compatible responses.
 //!
 //! Each directory that is named after a commit is a frozen release. Its files are never changed. To
 //! freeze a release, first add its new routes, hidden flags and stored data to the lists in

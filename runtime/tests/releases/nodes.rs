@@ -1,4 +1,4 @@
-//! The processes of a cluster, each from a binary of its own choice.
+//! The processes of a cluster. Each can run a different release's binary.
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -29,7 +29,7 @@ pub const HOSTS: [&str; 2] = ["host-1", "host-2"];
 pub const PREFIXES: [&str; 4] = ["TEPUI_", "MESOS_", "MARATHON_", "CHRONOS_"];
 
 pub struct Nodes {
-    /// The binary for commands.
+    /// The binary that runs client commands.
     pub client: PathBuf,
     /// The masters that the cluster consists of.
     pub masters: &'static [&'static str],
@@ -37,7 +37,7 @@ pub struct Nodes {
     pub user: Option<u32>,
     /// The address of each node, and what probes have captured.
     pub variables: BTreeMap<String, String>,
-    /// Responses without an end, which stay open.
+    /// The connections of streaming responses, which are kept open.
     pub streams: Vec<Connection>,
     running: BTreeMap<&'static str, Child>,
     directory: TempDir,
@@ -56,7 +56,8 @@ impl Nodes {
             variables: names.into_iter().map(Into::into).zip(addresses).collect(),
             streams: Vec::new(),
             running: BTreeMap::new(),
-            // Not in TMPDIR: the path ends up in the files of a frozen release.
+            // Use `/tmp` instead of TMPDIR, because the path ends up in the files of a frozen
+            // release.
             directory: tempfile::tempdir_in("/tmp").unwrap(),
         }
     }
@@ -65,7 +66,8 @@ impl Nodes {
         self.directory.path()
     }
 
-    /// Runs in the directory, and uses nothing of the user's settings or of another cluster.
+    /// Builds a command that runs in the cluster's directory, isolated from the user's settings and
+    /// from other clusters.
     pub fn command(&self, binary: &Path) -> Command {
         let mut command = Command::new(binary);
         for (name, _) in std::env::vars_os() {
@@ -98,7 +100,8 @@ impl Nodes {
                 command.env("TEPUI_GC_DISK_HEADROOM", "0");
             } else {
                 command.args(self.arguments(name).split(' '));
-                // Use the variable, because earlier releases would reject the flag.
+                // Keep volumes for a century. Set this through the environment, because earlier
+                // releases would reject the flag.
                 command.env("TEPUI_KEEP_VOLUMES", "36500days");
             }
             let child = command.stdout(Stdio::null()).stderr(log.unwrap()).spawn();
@@ -123,7 +126,7 @@ impl Nodes {
                     format!("{id}={}", self.variables[*name])
                 };
                 let masters = Vec::from_iter(self.masters.iter().map(member)).join(",");
-                // The leader must not change only because the host is busy.
+                // Use long timeouts, so that a busy host does not cause an election.
                 format!(
                     "{node} --id={number} --masters={masters} --state_dir={directory}/state \
                      --log_lease_timeout=2secs --log_election_timeout=2400ms"
@@ -150,12 +153,14 @@ impl Nodes {
         }
     }
 
-    /// Returns whether the signal was enough.
+    /// Sends `signal` to a node, and waits for it to exit. Returns whether the signal was enough to
+    /// stop it.
     fn end(&mut self, name: &str, signal: Signal) -> bool {
         let Some(mut child) = self.running.remove(name) else {
             return true;
         };
-        // The id of a process that was waited for may belong to another one.
+        // Signal only a process that is still running. Once it has been reaped, its pid may belong
+        // to another process.
         if child.try_wait().unwrap().is_none() {
             kill(Pid::from_raw(child.id() as i32), signal).unwrap();
         }
@@ -198,7 +203,7 @@ impl Drop for Nodes {
                 eprintln!("--- {name} ---\n{last}");
             }
         }
-        // The schedulers would replace the tasks that end with the agents.
+        // Stop the schedulers first, or they would replace the tasks that stop with the agents.
         for name in [&SCHEDULERS[..], &STANDBYS, &AGENTS, &MASTERS].concat() {
             match AGENTS.contains(&name) {
                 true => self.end(name, Signal::SIGUSR1),

@@ -29,7 +29,7 @@ use std::time::{Duration, Instant};
 use tepui_testkit::client::Api;
 use tepui_testkit::http::Response;
 
-/// What begins the line of a fact in a recording.
+/// The prefix of a line that holds a fact in a recording.
 const FACT: &str = "+ ";
 
 /// The timeout after a first failure. It is short, because the remaining probes only complete the
@@ -84,8 +84,8 @@ pub fn print(probes: &[Probe]) -> String {
     text
 }
 
-/// Runs the probes in order, and returns them with the facts of their answers. Fails if an answer
-/// has another status, or lacks a fact of its probe.
+/// Runs the probes in order, and returns them with the facts of their responses. Fails if a
+/// response has an unexpected status, or lacks a fact that its probe requires.
 pub fn run(nodes: &mut Nodes, probes: &[Probe]) -> Vec<Probe> {
     let mut answered = Vec::new();
     let mut problems = Vec::new();
@@ -160,7 +160,8 @@ fn attempt(nodes: &mut Nodes, probe: &Probe) -> Result<Facts, String> {
         "names" => found = facts::names(text),
         "words" => found.extend(text.split_whitespace().map(str::to_owned)),
         "help" if line == "tepui --help" => {
-            // Only this lists all commands. Releases up to 0.2.0 list them all, and ignore `--all`.
+            // `--all` is needed to list all commands. Releases up to 0.2.0 ignore it, and always
+            // list them all.
             let full = execute(nodes, "tepui --help --all");
             add_help(nodes, "tepui", &full.text, &mut found);
         }
@@ -186,7 +187,8 @@ fn fetch(nodes: &mut Nodes, line: &str, is_stream: bool) -> io::Result<Answer> {
     // Masters name their leader as `master@ADDRESS`.
     let (mut response, mut connection) =
         begin(nodes.variables[node].trim_start_matches("master@"))?;
-    // Only a redirect to the same path of the leader is followed. Others are answers.
+    // Follow only redirects to the same path on the leader. Any other redirect is recorded as the
+    // response.
     let location = response.header("location").unwrap_or_default().to_owned();
     let target = location.split_once("//").map(|(_, target)| target);
     if let Some(leader) = target.and_then(|target| target.strip_suffix(path))
@@ -217,7 +219,7 @@ fn execute(nodes: &Nodes, line: &str) -> Answer {
             (name, value) => command.env(name, value),
         };
     }
-    // What stands between single quotes is one argument.
+    // Text between single quotes is one argument.
     for (index, part) in arguments.split('\'').enumerate() {
         match index % 2 {
             0 => command.args(part.split_whitespace()),
@@ -238,7 +240,8 @@ fn execute(nodes: &Nodes, line: &str) -> Answer {
 
 fn add_help(nodes: &Nodes, command: &str, text: &str, found: &mut Facts) {
     let subcommands = facts::help(command, text, found);
-    // The help names a variable of Mesos, Marathon or Chronos only if it is set, and ours is not.
+    // Run `--help` again with the Mesos, Marathon and Chronos variables set. The help shows such a
+    // variable only if it is set and Tepui's own variable is not.
     let ours = text
         .split(PREFIXES[0])
         .skip(1)

@@ -5,7 +5,8 @@ use crate::{current, probe};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Two apps and a long job that note each start, a job that runs on request, and a periodic one.
+/// The workload: two apps and a long-running job that each record every start, a job that runs on
+/// request, and a periodic job.
 const WORKLOAD: &str = r#"
 status 200 GET service-1 /v2/apps
 change 201 POST service-1 /v2/apps {"id": "/web", "instances": 2, "cpus": 0.1, "mem": 32,
@@ -33,7 +34,7 @@ status 0 tepui volumes /db --json => /0/id>volume
 status 0 tepui tasks --json long --until state:running --timeout 30s
 "#;
 
-/// Holds when all nodes have joined, and nothing was lost.
+/// Probes that pass once all nodes have joined and nothing was lost.
 const SETTLED: &str = r#"
 status 200 GET <master-1|master-2|master-3> /tepui/v1/ready
 status 200 GET master-1 /masters => /masters/0/answers=true /masters/1/answers=true
@@ -60,7 +61,8 @@ change 0 tepui run --job step --yes
 status 200 GET service-1 /v2/apps/step-@steps@ => /app/tasksRunning=1 /app/tasks/0/id>task-@steps@
 "#;
 
-/// Leaves a kept volume. Each task of the app reports how many tasks have used the volume.
+/// Probes that create and destroy an app, leaving its volume retained. Each task of the app reports
+/// how many tasks have used the volume.
 const KEEP: &str = r#"
 change 201 POST service-1 /v2/apps {"id": "/@kept@", "cpus": 0.1, "mem": 32, "cmd":
   "echo >> data/starts; echo @kept@ $(grep -c ^ data/starts) >> @folder@/uses; exec sleep 900",
@@ -87,7 +89,7 @@ fn keep_volume(nodes: &mut Nodes, app: &str) {
     run(nodes, KEEP);
 }
 
-/// Checks that the kept volumes of these apps still have their data.
+/// Recovers the retained volumes of these apps, and checks that they still have their data.
 fn take_back(nodes: &mut Nodes, apps: &[&str]) {
     for app in apps {
         run(

@@ -1,8 +1,9 @@
-//! The secure cluster of a release: two hosts as `tepui init` and `tepui join` have set them up.
+//! The secure cluster of a frozen release: two hosts that were set up with `tepui init` and `tepui
+//! join`.
 //!
-//! Certificates and `node.toml` contain addresses and ports, so the hosts run in a network
-//! namespace. The frozen certificates of the hosts have expired, and their CA lasts for a century.
-//! So the hosts renew their certificates at the start, whatever the date is.
+//! Certificates and `node.toml` contain fixed addresses and ports, so the hosts run in their own
+//! network namespace. The hosts' frozen certificates have expired, while their CA is valid for a
+//! century. The hosts therefore always renew their certificates at startup, whatever the date.
 
 use crate::nodes::{HOSTS, MASTERS, Nodes};
 use crate::{archive, current, frozen, probe, releases};
@@ -26,7 +27,8 @@ change 0 tepui init --ip 127.0.0.1 --work_dir host-1 --no_start --ca_file ca.crt
   --set agent.resources=cpus:4;mem:2048;disk:1024;ports:[31000-31099]
 ";
 
-/// The last steps of the freeze. The backup has everything that the work directories have.
+/// The last steps when a release is frozen. They run last so that the backup contains everything
+/// that the work directories do.
 const SAVE: &str = "
 status 0 tepui agents --json --state in-use --until count=2 --timeout 2s
 change 0 tepui masters save backup.tepui

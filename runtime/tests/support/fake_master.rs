@@ -58,7 +58,7 @@ pub fn executor_task(id: &str, executor: &str, line: &str) -> Arc<TaskInfo> {
     })
 }
 
-/// Accepts one agent after another.
+/// A fake master that accepts agent connections one at a time.
 pub struct FakeMaster {
     listener: TcpListener,
     round: u64,

@@ -1,4 +1,5 @@
-//! The test kit, and what needs the binary's own packages. Not every test uses all of it.
+//! Re-exports the test kit, and adds helpers that depend on the binary's own packages. Not every
+//! test uses all of them.
 #![allow(dead_code)]
 
 pub mod fake_master;
@@ -34,7 +35,8 @@ pub fn journal_of(work_dir: &Path) -> (PathBuf, u64) {
     numbered.max_by_key(|(_, file)| *file).unwrap()
 }
 
-/// Flips one bit of a master's journal, in the first record with a value after `part` / `of` of it.
+/// Flips one bit in a master's journal. It picks the first record that holds a value, starting at
+/// the fraction `part / of` of the journal's records.
 pub fn flip(work_dir: &Path, part: usize, of: usize) {
     let (path, file) = journal_of(work_dir);
     let mut bytes = fs::read(&path).unwrap();

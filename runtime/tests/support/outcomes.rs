@@ -1,5 +1,5 @@
-//! Tables of calls and their outcomes in the documentation. Tests create them, by going through all
-//! calls in each codec.
+//! The documentation's tables of API calls and their outcomes. Tests generate them by making every
+//! call in each codec.
 
 use super::client::Exchange;
 use super::until;
@@ -67,7 +67,8 @@ impl Table {
         self.rows[at].push(row);
     }
 
-    /// Makes calls in one codec. `general` replaces what differs in each run.
+    /// Makes the calls in one codec. `general` replaces the parts of a response that differ between
+    /// runs, such as ids.
     pub fn steps<C: Message, R: Message>(
         &mut self,
         (address, path): (&str, &str),

@@ -1,4 +1,4 @@
-//! Tasks and executors of a secure cluster that run whatever line a test gives them.
+//! Tasks and executors in a secure cluster that run any shell command that a test sends them.
 
 use serde_json::{Value, json};
 use std::fs;
@@ -77,7 +77,7 @@ impl Puppet {
         })
     }
 
-    /// The output and the errors of a line for the shell.
+    /// Runs a shell command in the task, and returns its stdout and stderr.
     pub fn run(&self, line: &str) -> String {
         let at = |name: &str| self.sandbox.join(name);
         fs::write(at("new"), line).unwrap();
@@ -88,13 +88,14 @@ impl Puppet {
         answer.trim().to_owned()
     }
 
-    /// The status of a request by curl.
+    /// Runs curl in the task, and returns the HTTP status.
     pub fn status(&self, arguments: &str) -> u16 {
         let line = format!("curl -sk -m 30 -o body -w '%{{http_code}}' {arguments}");
         self.run(&line).parse().unwrap()
     }
 
-    /// Posts a call to its own agent, without TLS. `more` are arguments of curl.
+    /// Posts a call from the task to its own agent, without TLS. `more` holds extra arguments for
+    /// curl.
     pub fn post(&self, path: &str, call: &Value, more: &str) -> u16 {
         self.status(&posting(path, call, more))
     }
@@ -115,8 +116,8 @@ impl Puppet {
         self.call("MESSAGE", json!({ "data": "aGk=" }))
     }
 
-    /// Subscribes in the background, repeatedly until the agent accepts. The events go to the file
-    /// `events`, and `ended` appears when the stream has ended.
+    /// Subscribes in the background, retrying until the agent accepts. Events are written to the
+    /// file `events`, and the file `ended` is created when the stream closes.
     pub fn subscribe(&self, more: &str) {
         let call = posting("/api/v1/executor", &self.call("SUBSCRIBE", json!({})), more);
         self.run(&format!(

@@ -36,8 +36,9 @@ struct Reader {
 }
 
 impl Reader {
-    /// Returns the changes, and the ids of their apps. Single apps are one change, which comes
-    /// last, because a group removes the apps that it does not list.
+    /// Returns the changes, and the ids of their apps. Apps that are defined outside of a group are
+    /// combined into one change. That change comes last, because deploying a group removes the apps
+    /// that the group does not list.
     fn read(&mut self, sources: &[Source]) -> Result<(Vec<Change>, Vec<PathId>), String> {
         let mut changes = Vec::new();
         let mut ids = Vec::new();
@@ -98,7 +99,8 @@ impl Reader {
     }
 }
 
-/// Looks up the behaviour of each app. The first of `lists` with a matching entry wins.
+/// Looks up the behaviour of each app. `lists` are searched in order, and the first matching entry
+/// is used.
 fn behaviours(
     ids: Vec<PathId>,
     lists: &[&BTreeMap<String, Behaviour>],
@@ -193,8 +195,8 @@ fn add_steps(
             }
         }
     }
-    // A step may refer to an app that is deployed by a step that runs earlier but appears later in
-    // the file.
+    // Read the other steps only after all `deploy` steps. They may refer to an app whose `deploy`
+    // step runs earlier but appears later in the file.
     for (index, step) in sources::steps(scenario) {
         let order = match step {
             AppStep::Deploy(_) => continue,
@@ -217,7 +219,8 @@ fn add_steps(
     Ok(())
 }
 
-/// Validates `placed`, and reduces the initial definitions to the placed instances.
+/// Validates `placed`, and scales each initial definition down to its number of placed instances.
+/// The remaining instances are added by a later change.
 fn place(
     scenario: &Scenario,
     entry: &Apps,
@@ -257,7 +260,9 @@ fn place(
                 let count = counted(&app.instances, "instance");
                 too_many = Some(format!("placed: {id} has {count}, not {placed}"));
             } else if placed < app.instances {
-                // The number of placed instances may be below the app's autoscaling minimum.
+                // The number of placed instances may be below the app's autoscaling minimum. So
+                // autoscaling is turned off at first, and the later change restores the whole
+                // definition.
                 let rest = match app.autoscale {
                     Some(_) => AppChange::Replace(Arc::new(app.clone())),
                     None => AppChange::Scale(app.instances),

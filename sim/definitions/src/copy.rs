@@ -11,8 +11,8 @@ use tepui_sim::run::{InitialAgent, InitialContainer, InitialScheduler, InitialSt
 use tepui_sim::scenario::{Scenario, Workload};
 use tepui_sim_schedulers::own::{Condition, Defects, Existing, ExistingInstances};
 
-/// A cluster snapshot in which only the app scheduler has tasks. All other work only occupies
-/// resources.
+/// A cluster snapshot in which only the app scheduler's tasks are simulated. Other workloads are
+/// represented only by the resources that they occupy.
 pub(crate) struct Copy {
     pub export: Export,
     /// The app scheduler, in the state in which a new leader would restore it.
@@ -47,8 +47,9 @@ impl Copy {
         self.export.frameworks.first()?.apps()
     }
 
-    /// The settings of the scheduler. A secure master takes the principal from the scheduler's
-    /// certificate, and a simulated scheduler has none.
+    /// The settings of the scheduler, with its principal set explicitly. A secure master would take
+    /// the principal from the scheduler's certificate, but a simulated scheduler has no
+    /// certificate.
     pub fn config(&self) -> Option<Config> {
         let mut config = self.apps()?.config.clone();
         let subscribed = &self.export.frameworks.first()?.info;
@@ -138,7 +139,8 @@ pub fn existing_instances(export: &Export, services: &Services) -> ExistingInsta
         let Some(task) = services.task(&id) else {
             continue;
         };
-        // A task that is about to crash may have passed a check.
+        // Treat a task of a version that always fails as failing, even if it has passed a health
+        // check: it is about to crash.
         let condition = if export.answers(&running.agent_id) && !defects.has_version_of(task) {
             Condition::of(task)
         } else {
@@ -159,7 +161,8 @@ pub fn existing_instances(export: &Export, services: &Services) -> ExistingInsta
 pub fn defects(export: &Export, services: &Services) -> Defects {
     let mut defects = Defects::default();
     for apps in export.frameworks.iter().filter_map(Framework::apps) {
-        // The scheduler was restored from the same entries.
+        // Ignoring an error is safe here, because the scheduler was already restored from the same
+        // entries.
         (defects.missing_volumes).extend(apps.missing_volumes().unwrap_or_default());
     }
     for view in services.apps(&PathId::root()) {

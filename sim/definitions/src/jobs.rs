@@ -28,7 +28,8 @@ pub fn job(json: &Value) -> Result<Job, DefinitionError> {
 fn with_hints(json: &Value) -> Result<(Job, Hints), String> {
     let read = chronos::read::definition(json, START.wall);
     let (mut job, hints) = read.map_err(|error| error.to_string())?;
-    // A job without a trigger is due when it is posted, which may be long after the start.
+    // A job without a trigger is due when it is posted, but the parser has fixed its time at
+    // `START`. Parse the schedule again, because a step may post the job long after the run starts.
     if let Trigger::Schedule(schedule) = &mut job.trigger
         && Ok(&*schedule) == Schedule::once(START.wall).as_ref()
     {
@@ -37,7 +38,8 @@ fn with_hints(json: &Value) -> Result<(Job, Hints), String> {
     Ok((job, hints))
 }
 
-/// Parses jobs and looks up the behaviour of each. The first of `lists` with a matching entry wins.
+/// Parses jobs and looks up the behaviour of each. `lists` are searched in order, and the first
+/// matching entry is used.
 fn read(
     validator: &mut tepui_jobs::Jobs,
     sources: &[Source],

@@ -35,8 +35,9 @@ impl Source {
         format!("{}: {why}", self.origin)
     }
 
-    /// Adds the API's hints and any misspelt keys to `all`. Returns an error for a task that real
-    /// agents would reject, because simulated agents would start it anyway.
+    /// Adds the API's hints and any misspelt keys to `all`. Returns an error if real agents would
+    /// reject the task. Simulated agents would start it, so the run itself would not reveal the
+    /// problem.
     pub(crate) fn keep_hints(&self, new: Hints, all: &mut Vec<String>) -> Result<(), String> {
         if let Some(obstacle) = new.obstacle() {
             return Err(self.error(obstacle));
@@ -62,7 +63,8 @@ fn read(path: &Path) -> Result<Vec<Value>, String> {
     }
 }
 
-/// The definitions of `files`, which are relative to `directory`, and then the inline ones.
+/// Returns the definitions in `files`, followed by the inline definitions. The paths are relative
+/// to `directory`.
 ///
 /// # Errors
 /// If a file cannot be read, or is neither JSON nor YAML.
@@ -147,7 +149,8 @@ pub fn behaviour(behave: &BTreeMap<String, Behaviour>, name: &str) -> Option<Beh
     keys(name).find_map(|key| behave.get(key)).copied()
 }
 
-/// Checks that each entry is complete, and applies to one of `names`.
+/// Checks that each entry of `behave` is complete, and matches at least one of the apps or jobs in
+/// `names`.
 pub(crate) fn check_behave(
     behave: &BTreeMap<String, Behaviour>,
     names: &[String],

@@ -12,7 +12,7 @@ use crate::words::{belongs, moment, words};
 use crate::{Band, Event, Failure, Input, Role, State, Story, Weight};
 use std::collections::BTreeSet;
 
-/// The maximum number of links in a chain, and of events in a history.
+/// The maximum number of links in a causal chain, and of events in [`Explanation::history`].
 const LINKS_MAX: usize = 300;
 const HISTORY_MAX: usize = 30;
 /// The maximum number of ids, and of nodes, that are listed as involved in a failure.
@@ -27,8 +27,8 @@ pub struct Explanation {
     pub ids: Vec<String>,
     /// The nodes that the failure names.
     pub nodes: Vec<usize>,
-    /// The events from the root cause to the failure. The string explains the link to the previous
-    /// event, unless that link is a message, a timer or a write.
+    /// The events from the root cause to the failure. Each string explains how the event follows
+    /// from the previous one. It is empty if the link is a message, a timer or a write.
     pub chain: Vec<(usize, String)>,
     /// The last events about the ids and nodes involved, and the faults of the nodes in the chain.
     pub history: Vec<usize>,
@@ -84,7 +84,8 @@ impl Story {
         let last = |test: &dyn Fn(&Event) -> bool| self.events[..end].iter().rposition(test);
         let is_notable = |event: &Event| event.weight == Weight::Notable && event.node.is_some();
         let on_node = |event: &Event| event.node.is_some_and(|node| about.nodes.contains(&node));
-        // Skip the users' report of a missed deadline, because that report is not the cause.
+        // When simulated users report a missed deadline, their report is a symptom and not the
+        // cause, so skip that event.
         let is_report = |event: &Event| {
             let report = event.text.strip_prefix("users: ");
             report.is_some_and(|report| failure.found.starts_with(report))
@@ -101,11 +102,12 @@ impl Story {
         exact.or_else(by_id).or_else(by_node)
     }
 
-    /// The events that led to the event `last`, which is about the id `focus`.
+    /// Returns the chain of events that led to the event `last`. `focus` is the id of the task or
+    /// app that `last` is about.
     fn chain(&self, last: usize, mut focus: Option<String>) -> Vec<(usize, String)> {
         let mut chain = Vec::new();
         let mut next = Some(last);
-        // The task state in the message that the walk followed to reach this event.
+        // The task state that the current event sent to the next event in the chain, if any.
         let mut sent: Option<&str> = None;
         while chain.len() < LINKS_MAX
             && let Some(index) = next
@@ -119,7 +121,9 @@ impl Story {
             let (cause, how) = stored.or_else(|| self.cause_of(index, &mut focus)).unzip();
             let text = &self.events[index].text;
             sent = focus.as_ref().and_then(|id| state_in(text, id));
-            // A task's normal startup explains nothing, but the reason for resending its state may.
+            // Do not trace a normal startup state back to where it was stored, because that
+            // explains nothing. The reason why the state was resent may be relevant, so the walk
+            // follows that instead.
             let normal = ["TASK_STAGING", "TASK_STARTING", "TASK_RUNNING"];
             sent = sent.filter(|state| !is_repeated && !normal.contains(state));
             chain.push((index, how.unwrap_or_default()));
@@ -169,7 +173,8 @@ impl Story {
             }
             return parent;
         }
-        // The timer or write may have been started after the last event about the task.
+        // Search only the events after the timer or write was started. If the last event about the
+        // task is older, the event that started the timer or write is the more direct cause.
         let floor = if event.input == Input::Offers {
             None
         } else {
@@ -211,7 +216,8 @@ impl Story {
         cause.is_some_and(|cause| self.events[cause].node.is_none())
     }
 
-    /// The fault that kept a node from receiving what it waited for in this event.
+    /// If the node was waiting for a message that a fault blocked, returns the event of that fault
+    /// and an explanation.
     fn silence(&self, index: usize) -> Option<(usize, String)> {
         let event = &self.events[index];
         let node = event.node?;
@@ -219,7 +225,8 @@ impl Story {
             return None;
         }
         let parent = event.parent.and_then(|parent| self.events[parent].node);
-        // If the peer did not cause this input, a message was held back or a connection timed out.
+        // If the input names a peer but was not caused by it, then a fault held the message back,
+        // or the connection timed out.
         let mut peers = Vec::from_iter(event.peer.filter(|peer| parent != Some(*peer)));
         let is_held = !peers.is_empty();
         if event.weight == Weight::Notable {
@@ -235,7 +242,8 @@ impl Story {
                 let heard = self.last_message(index, &|from| from == *peer);
                 let since = heard.map(|heard| heard.at);
                 let is_long = since.is_none_or(|since| since + SILENCE_MIN <= event.at);
-                // Only masters wait for nodes from which they have never received anything.
+                // Only a master waits for nodes that it has never received a message from. Other
+                // nodes can only miss a peer that has sent something before.
                 let waits = since.is_some() || self.nodes[node].role == Role::Master;
                 let band = self.obstacle(node, *peer, since.unwrap_or(event.at), event.at)?;
                 let cause = band.cause.filter(|cause| *cause < index)?;
@@ -247,7 +255,8 @@ impl Story {
         Some((cause, format!("no message from {peer}{since}")))
     }
 
-    /// A master waits for all other masters, and other nodes for the one that they last used.
+    /// The masters from which the event's node expects messages. A master expects them from all
+    /// masters, and any other node from the master that last sent it a message.
     fn awaited_masters(&self, index: usize) -> Vec<usize> {
         let is_master = |node: usize| self.nodes[node].role == Role::Master;
         if self.events[index].node.is_some_and(is_master) {
@@ -302,12 +311,14 @@ impl Story {
             .filter_map(|band| band.cause)
             .collect();
         let is_agent = |node: usize| self.nodes[node].role == Role::Agent;
-        // In a shrunk scenario each action is necessary, whichever nodes it hits.
+        // If there are only a few actions, list all of them. Such a scenario is typically shrunk,
+        // so every action is needed for the failure, whichever nodes it affects.
         let mut actions = self.events[..end].iter().filter(|e| e.node.is_none());
         let has_few_actions = actions.nth(HISTORY_SHOWN).is_none();
         let concerns = |index: &usize| {
             let event = &self.events[*index];
-            // An app has too many messages to list them all.
+            // Too many messages mention an app to list them all, so list only the significant
+            // events about an app.
             let has_task = about.ids.iter().any(|id| !is_group(id));
             let is_news = event.is_news() && (event.node.is_none() || !has_task);
             let is_listed = |id: &str| is_news || !is_group(id);
@@ -331,7 +342,8 @@ impl Story {
         let mut history = Vec::from_iter(last);
         let mut seen = BTreeSet::new();
         history.reverse();
-        // Periodic reconciliations and health checks would displace everything else.
+        // Drop periodic reconciliations and health checks, which would otherwise fill the limited
+        // history.
         history.retain(|index| {
             let event = &self.events[*index];
             let is_periodic = event.text.contains("reconcil") || event.text.starts_with("health");
@@ -377,7 +389,7 @@ pub(crate) fn has(text: &str, id: &str) -> bool {
     text.contains(id.rsplit('/').next().unwrap_or(id)) && words(text).any(is_id)
 }
 
-/// Whether an id is that of an app or a job.
+/// Whether `id` identifies an app or a job, as opposed to a single task.
 fn is_group(id: &str) -> bool {
     id.starts_with('/') || id.len() < 32 && !id.contains(['.', ':', '#'])
 }
@@ -394,7 +406,8 @@ impl Event {
             && !self.text.starts_with("reregister")
     }
 
-    /// The node of the parent event, unless a fault has interfered.
+    /// The node that normally causes this event: the peer for a message, otherwise the node itself.
+    /// The parent event is on this node unless a fault has interfered.
     fn sender(&self) -> Option<usize> {
         self.peer.or(self.node)
     }

@@ -43,7 +43,7 @@ pub struct Story {
     pub failure: Option<Failure>,
     /// All processes.
     pub nodes: Vec<Node>,
-    /// The nodes by their names, and by the ids of agents and frameworks.
+    /// Maps node names, agent ids and framework ids to node indices.
     pub names: BTreeMap<String, usize>,
     /// All recorded events, in chronological order.
     pub events: Vec<Event>,
@@ -110,16 +110,17 @@ pub struct Event {
     pub notes: Vec<String>,
 }
 
-/// The kinds of inputs whose causes are found in different ways.
+/// The kinds of inputs. The search for an event's cause treats each kind differently.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Input {
     /// A message, which is the cause of what the node does next.
     Message,
-    /// A message with offers. It only allows the node to do what an earlier event required.
+    /// A message with offers. It is not a cause in itself: it only lets the node carry out a launch
+    /// that an earlier event made necessary.
     Offers,
     /// A deadline has passed.
     Timer,
-    /// Writes are durable.
+    /// Earlier writes have become durable.
     Disk,
     /// Anything else, such as a broken connection or a request.
     #[default]
@@ -132,9 +133,9 @@ pub enum Weight {
     /// Heartbeats, and timers and writes after which the node reported nothing.
     #[default]
     Routine,
-    /// Other messages.
+    /// Messages that are neither routine nor notable.
     Plain,
-    /// Actions, the ends of tasks, and events with a line in the timeline.
+    /// External actions, task terminations, and events that appear in the timeline.
     Notable,
 }
 

@@ -3,10 +3,11 @@
 use crate::Series;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Failures of one app, or lost hosts, share a row if they are at most this far apart.
+/// Two failures of the same app, or two host losses, are merged into one row if they are at most
+/// this far apart.
 const SAME_ROW_WITHIN: u64 = 60_000_000_000;
 const ROWS_MAX: usize = 200;
-/// How many hosts a row names.
+/// The maximum number of hosts that a row names.
 const HOSTS_SHOWN: usize = 3;
 
 /// An event that is important enough for the overview of a recording.
@@ -25,8 +26,8 @@ pub enum Happening {
         why: String,
         is_rolled_back: bool,
     },
-    /// A task has failed. A master and a scheduler may both report it, but only a scheduler has a
-    /// `message`.
+    /// A task has failed. Both a master and a scheduler may report the same failure, but only the
+    /// scheduler's report has a `message`.
     TaskFailed {
         task: String,
         app: String,
@@ -154,7 +155,7 @@ impl Happening {
 
 fn groups(all: &[Timed]) -> Vec<Vec<&Timed>> {
     let mut groups: Vec<Vec<&Timed>> = Vec::new();
-    // For each key: the index of its last group, and the time of that group's last happening.
+    // For each key: the index of its last group, and the time of the last event in that group.
     let mut latest = BTreeMap::new();
     for one in all {
         let at = one.0;

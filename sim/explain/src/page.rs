@@ -90,7 +90,8 @@ impl Story {
             return self.add_answer(page, explanation);
         };
         if self.failure.is_some() {
-            // A replay that differs or panics matters more than the apps.
+            // Show the failure first. A replay that differs from the recording, or panics, matters
+            // more than what happened to the apps.
             self.add_answer(page, explanation);
             page.heading(&overview.headline);
         } else {

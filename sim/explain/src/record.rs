@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BinaryHeap};
 
 /// The maximum number of events that are kept. Old routine events are dropped first.
 const EVENTS_MAX: usize = 400_000;
-/// The maximum numbers of bands and marks, of notes per event, and of points per latency series.
+/// Limits on the number of bands and of marks, on the notes per event, and on the points per
+/// latency series.
 const BANDS_MAX: usize = 50_000;
 const NOTES_MAX: usize = 24;
 const POINTS_MAX: usize = 600;
@@ -18,22 +19,24 @@ type Key = (State, usize);
 /// Tracks which event causes which.
 ///
 /// The caller reports each entry of its event queue with [`Self::plan`] and [`Self::take`]. Until
-/// [`Self::finish`], events refer to each other by serial numbers, because some are dropped.
+/// [`Self::finish`], events refer to each other by serial number and not by index, because dropping
+/// old events shifts the indices.
 #[derive(Debug, Default)]
 pub struct Recorder {
     story: Story,
     /// The serial number of each event in the story.
     serials: Vec<usize>,
     serial: usize,
-    /// The time of the failure, if an earlier run found it. Events after that time never displace
-    /// events before it.
+    /// The time of the failure, if an earlier run found it. When the event limit is reached, events
+    /// before this time are never dropped in favour of later events.
     failure_at: Option<u64>,
     slots: Vec<usize>,
     /// A mirror of the caller's queue: the time and order of each entry, and the event that created
     /// it.
     planned: BinaryHeap<Reverse<(u64, u64, Option<usize>)>>,
     order: u64,
-    /// Queue entries whose cause is not certain yet, because an action may be reported after its
+    /// The times of queue entries that are not in `planned` yet. Their cause is assigned when the
+    /// current event ends, because the caller may report an action after it has queued the action's
     /// effects.
     pending: Vec<u64>,
     origin: Option<usize>,
@@ -43,7 +46,8 @@ pub struct Recorder {
     last_report: Option<usize>,
     /// The bands that have not ended.
     lasting: BTreeMap<Key, usize>,
-    /// Events that may turn out to be the failure, with their times and what they counted.
+    /// Events that may turn out to be the failure: the time, the text that was passed to
+    /// [`Self::mark`], and the serial number.
     marks: Vec<(u64, String, usize)>,
     /// How much time one point of each series covers.
     widths: Vec<u64>,
@@ -145,8 +149,8 @@ impl Recorder {
 
     /// Ends the current event.
     pub fn end(&mut self) {
-        // A queue entry that creates no event, such as a connection request, passes on its own
-        // cause.
+        // Some queue entries, such as connection requests, create no event. The entries that they
+        // queue inherit their cause.
         let origin = self.current().or(self.origin);
         for at in self.pending.drain(..) {
             self.order += 1;
@@ -207,7 +211,8 @@ impl Recorder {
         let parent = event.parent.map(|id| self.serials.binary_search(&id));
         let Some(Ok(parent)) = parent else { return };
         let parent = &self.story.events[parent];
-        // Input that a fault held back has the fault as its parent, not its sender.
+        // Record the latency only if the parent event is on the sender. If a fault held the input
+        // back, the parent is the fault, and its time is not the time of sending.
         if parent.node == event.peer.or(event.node) {
             self.latency(name, event.at - parent.at);
         }
@@ -253,7 +258,7 @@ impl Recorder {
         if open.is_some_and(|event| event.node.is_some() && !event.text.is_empty()) {
             return self.add_note(text.to_owned(), Weight::Notable);
         }
-        // A partition in both directions names each side twice.
+        // A two-way partition is reported as two one-way cuts. Shorten that to `A <-/-> B`.
         let sides = text.strip_prefix("partition: ").and_then(|cuts| {
             let (there, back) = cuts.split_once("; ")?;
             let (a, b) = there.split_once(" -/-> ")?;
@@ -267,8 +272,9 @@ impl Recorder {
         });
     }
 
-    /// Records what simulated users do or observe. During a fault, it is a note of that fault, so
-    /// that the fault remains the cause of all its effects.
+    /// Records what simulated users do or observe. While a fault is being applied, the report
+    /// becomes a note of the fault's event instead of a new event, so that the fault remains the
+    /// cause of all its effects.
     pub fn report(&mut self, at: u64, text: &str) {
         let is_action = self.open().is_some_and(|event| event.node.is_none());
         if is_action && self.current() != self.last_report {
@@ -319,7 +325,7 @@ impl Recorder {
         self.set(State::Down, slot, false);
     }
 
-    /// Marks the current event as one that may be the failure.
+    /// Marks the current event as a candidate for the failure. [`Self::marked`] finds it later.
     pub fn mark(&mut self, at: u64, text: &str) {
         let may_fail = self.failure_at.is_none_or(|failure| failure == at);
         if self.is_open && may_fail && self.marks.len() < BANDS_MAX {

@@ -14,7 +14,8 @@ const FIRST_SHOWN: usize = 7;
 pub(crate) const HISTORY_SHOWN: usize = 7;
 const NOTES_SHOWN: usize = 4;
 
-/// Messages that only store or confirm something. Only the end of a chain shows them.
+/// Kinds of messages that only store or confirm something. They are shown only near the end of a
+/// chain.
 const RECEIPTS: [&str; 4] = ["write", "stored", "acknowledge", "acknowledged"];
 
 pub(crate) const OTHER_FAULTS: &str = "Other faults and requests:";
@@ -63,7 +64,8 @@ impl Story {
         let mut links = Vec::new();
         for (place, (index, how)) in chain.iter().enumerate() {
             let event = &self.events[*index];
-            // Masters replicate every decision in the same way.
+            // Log replication looks the same for every decision of the masters, so it is hidden
+            // unless the failure is about the log.
             let is_replication = event.weight == Weight::Plain && event.text.contains(" #");
             let name = event.text.split(' ').next().unwrap_or_default();
             let is_receipt = event.notes.is_empty() && RECEIPTS.contains(&name);
@@ -110,7 +112,8 @@ impl Story {
         }
     }
 
-    /// The last history events that are not in the chain: either actions or all other events.
+    /// The last history events that are not in the chain. Returns only external actions if
+    /// `of_actions` is set, and otherwise only events of nodes.
     pub(crate) fn besides_chain(&self, explanation: &Explanation, of_actions: bool) -> Vec<&Event> {
         let in_chain = |index: &&usize| explanation.chain.iter().any(|link| link.0 == **index);
         let others = explanation
@@ -122,7 +125,7 @@ impl Story {
         others.split_off(others.len().saturating_sub(HISTORY_SHOWN))
     }
 
-    /// The ids and nodes that a failure names, as a list.
+    /// Formats the ids and nodes that a failure names as a list.
     pub(crate) fn concerned(&self, explanation: &Explanation) -> String {
         let ids = explanation.ids.iter().map(|id| match id.starts_with('#') {
             true => format!("position {id} of the log"),

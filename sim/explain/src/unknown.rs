@@ -1,11 +1,13 @@
-//! Finds the periods in which no leader has a reliable count, so that a failover does not look like
-//! an outage.
+//! Finds the periods of a recording in which no leader has reliable counts, such as the number of
+//! running tasks. Charts show these periods as unknown, so that a failover does not look like an
+//! outage.
 
 use crate::Series;
 use std::ops::Range;
 
 const SECOND: u64 = 1_000_000_000;
-/// The recordings of several nodes do not end at the same moment.
+/// The tolerance at the end of a recording, because the recordings of different nodes do not end at
+/// exactly the same moment.
 const END_MARGIN: u64 = 2 * SECOND;
 /// An agent that has not registered with a new leader within this time counts as missing.
 const AGENTS_RETURN_WITHIN: u64 = 10 * SECOND;
@@ -31,8 +33,9 @@ pub fn between(terms: &[Range<u64>], end: u64) -> Vec<Range<u64>> {
     gaps
 }
 
-/// As [`between`], for the counts of masters. A new leader counts only the tasks of the agents that
-/// have registered with it. `agents` has their number over time.
+/// Like [`between`], but for counts that masters report. A new leader counts only the tasks of
+/// agents that have registered with it, so its counts stay unknown until the agents are back.
+/// `agents` is the number of registered agents over time.
 #[must_use]
 pub fn for_masters(terms: &[Range<u64>], agents: &[(u64, u64)], end: u64) -> Vec<Range<u64>> {
     let Some(first) = terms.iter().map(|term| term.start).min() else {
@@ -54,7 +57,8 @@ pub fn for_masters(terms: &[Range<u64>], agents: &[(u64, u64)], end: u64) -> Vec
     between(&informed, end)
 }
 
-/// When the agents had registered with a leader whose term, or whose recording, began at `start`.
+/// Returns the time by which the agents had registered with the leader whose term, or whose
+/// recording, began at `start`.
 fn agents_returned(start: u64, agents: &[(u64, u64)]) -> u64 {
     let (earlier, later) = agents.split_at(agents.partition_point(|(at, _)| *at < start));
     let before = earlier.last().map(|(_, count)| *count);
@@ -110,7 +114,7 @@ mod tests {
         Vec::from_iter(points.iter().map(|(at, value)| (at * SECOND, *value)))
     }
 
-    /// The unknown times of a recording of 100 seconds.
+    /// The periods with unknown counts in a recording that lasts 100 seconds.
     fn unknown(terms: &[(u64, u64)], agents: &[(u64, u64)]) -> Vec<(u64, u64)> {
         let terms = Vec::from_iter(terms.iter().map(|(from, to)| from * SECOND..to * SECOND));
         let gaps = for_masters(&terms, &in_seconds(agents), 100 * SECOND);

@@ -24,7 +24,7 @@ impl Filter {
         let is_named = |app: &String| Filter::names_app(who, text, app);
         (self.from.unwrap_or(0)..=self.until.unwrap_or(u64::MAX)).contains(&at)
             && (self.nodes.is_empty() || words(who).chain(words(text)).any(is_node))
-            // Any fault may concern an app, although it names only nodes.
+            // The app filter keeps all faults: a fault names only nodes, but may affect any app.
             && (self.apps.is_empty() || who.is_empty() || self.apps.iter().any(is_named))
     }
 
@@ -87,7 +87,7 @@ impl Story {
     pub(crate) fn with_names(&self, text: &str) -> String {
         let mut parts: Vec<String> = Vec::new();
         for part in text.split(' ').filter(|part| !part.is_empty()) {
-            // A task's id is enough without that of its framework.
+            // In `FRAMEWORK/TASK`, drop the framework id. The task id alone identifies the task.
             let task = part.split_once('/').filter(|(id, _)| is_drawn(id));
             let part = task.map_or(part, |(_, task)| task);
             let word = words(part).next().unwrap_or_default();
@@ -101,7 +101,8 @@ impl Story {
                 continue;
             };
             let name = &self.nodes[*node].name;
-            // An agent that lost its disk has several ids, and it matters which one is meant.
+            // Keep the id if the node has had several, as an agent does after losing its disk,
+            // because the name alone would be ambiguous.
             if self.nodes[*node].ids > 1 || words(text).any(|word| word == name) {
                 parts.push(shortened(part));
                 parts.extend(
@@ -118,13 +119,13 @@ impl Story {
     }
 }
 
-/// Whether an id begins with the eight random digits of a cluster or of a UUID.
+/// Whether an id begins with eight hex digits and a dash, as cluster ids and UUIDs do.
 fn is_drawn(id: &str) -> bool {
     let (digits, _) = id.split_once('-').unwrap_or_default();
     digits.len() == 8 && digits.bytes().all(|digit| digit.is_ascii_hexdigit())
 }
 
-/// Keeps only the first part of a UUID, and drops the cluster from the id of an agent or an offer.
+/// Shortens a UUID to its first part, and removes the cluster id from an agent id or an offer id.
 fn shortened(word: &str) -> String {
     let dash = word.match_indices('-').map(|(at, _)| at).find(|at| {
         let start = at.checked_sub(8).and_then(|start| word.get(start..));
@@ -159,7 +160,7 @@ pub fn without_numbers(text: &str) -> String {
     let is_number = |word: &str| word.contains(|c: char| c.is_ascii_digit());
     let words = words(text).map(|word| match is_number(word) {
         true => "#",
-        // The number also decides between singular and plural.
+        // Remove plural endings too, because they depend on the number.
         false => word.trim_end_matches('s'),
     });
     let mut words: Vec<&str> = words.filter(|w| !["and", "more"].contains(w)).collect();

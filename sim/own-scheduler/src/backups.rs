@@ -1,4 +1,5 @@
-//! Makes one backup of each database, and never two of one database at the same time.
+//! A scheduler that backs up each database once, and never runs two backups of the same database at
+//! the same time.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -41,7 +42,7 @@ enum Backup {
 pub struct Backups {
     template: TaskTemplate,
     backups: Vec<Backup>,
-    /// How many tasks were started. Makes every task id unique.
+    /// How many tasks were started. It is part of each task id, to make the id unique.
     started: u64,
     interest: Interest,
 }

@@ -1,4 +1,4 @@
-//! The schedulers of this crate against failures.
+//! Tests the schedulers of this crate under injected failures.
 
 use own_scheduler::schedulers;
 use proptest::test_runner::{Config, RngSeed, TestError, TestRunner};
@@ -15,7 +15,7 @@ fn a_scheduler_hears_of_a_task_that_no_leader_remembers() {
     check("out_of_reach.yaml", &schedulers(), 1..=20);
 }
 
-/// The same cases in each run, so that CI does not fail at random.
+/// A proptest configuration with a fixed seed, so that CI does not fail at random.
 fn fixed(cases: u32) -> Config {
     Config {
         cases,
@@ -48,7 +48,8 @@ fn the_bug_of_primary_shrinks_to_one_long_fault() {
         panic!("the bug was not found: {result:?}");
     };
     assert!(why.message().contains("2 primaries run at once"), "{why}");
-    // An agent is unreachable after 75 to 90 seconds without an answer.
+    // The bug needs a fault that lasts until the agent is marked unreachable, which takes 75 to 90
+    // seconds without a response.
     let lasts: Vec<u64> = smallest.faults.iter().map(|f| f.lasts.as_secs()).collect();
     assert!(matches!(lasts[..], [60..=95]), "{smallest:?}");
 }

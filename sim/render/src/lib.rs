@@ -1,7 +1,8 @@
-//! Shows results to people: text on standard output, progress, tables, pages and plots. Nothing
-//! here depends on what the numbers mean.
+//! Renders results for users: text on standard output, progress bars, tables, HTML pages and plots.
+//! Nothing here depends on what the numbers mean.
 //!
-//! The feature `plots` brings a drawing library and a font, and `progress` brings progress bars.
+//! The feature `plots` adds a drawing library and a font, and the feature `progress` adds progress
+//! bars.
 
 mod flags;
 mod html;

@@ -4,8 +4,8 @@ use crate::html::escape;
 use crate::table::Table;
 use std::fmt::Write as _;
 
-/// The style sheet of all pages. In dark mode it also changes the colours of pictures: it
-/// recognises background, text and grid by the colours with which they were drawn.
+/// The style sheet of all pages. In dark mode it also recolours SVG pictures. It selects their
+/// background, text and grid elements by their original colour values.
 const STYLE: &str = "\
 :root{color-scheme:light dark;--paper:#fff;--ink:#1a1a1a;--muted:#555;--line:#ddd;--soft:#f3f3f3}\
 @media screen and (prefers-color-scheme:dark){\

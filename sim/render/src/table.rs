@@ -30,7 +30,7 @@ impl Cell {
         Cell::Number { value, decimals }
     }
 
-    /// The text for people, with separators between thousands: `1,234`.
+    /// The text for display, with thousands separators: `1,234`.
     #[must_use]
     pub fn shown(&self) -> String {
         let plain = self.plain();
@@ -52,7 +52,7 @@ impl Cell {
         text + rest
     }
 
-    /// The text for programs, without separators.
+    /// The machine-readable text, without thousands separators.
     #[must_use]
     pub fn plain(&self) -> String {
         match self {
@@ -235,7 +235,8 @@ impl Table {
         text
     }
 
-    /// Whether a column has numbers. Cells without a number may have words instead.
+    /// Whether a column is numeric: it has at least one number cell, or all its cells are strings
+    /// that look like numbers.
     fn is_numeric(&self, column: usize) -> bool {
         let mut cells = self.rows.iter().map(|row| &row[column]);
         let has_number = cells

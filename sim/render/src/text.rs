@@ -3,8 +3,8 @@
 
 use std::borrow::Cow;
 
-/// The symbol for a character that acts on a terminal, has no width, or changes the direction of
-/// text.
+/// The visible replacement for a character that controls the terminal, has no width, or changes the
+/// direction of text. `None` for any other character.
 #[must_use]
 pub fn symbol(c: char) -> Option<char> {
     match c {
@@ -23,7 +23,8 @@ pub fn symbol(c: char) -> Option<char> {
     }
 }
 
-/// Whether `text` needs no replacement. Nearly all input is plain ASCII.
+/// Whether `text` needs no replacement. This is the fast path, because nearly all input is plain
+/// ASCII.
 #[must_use]
 pub fn is_plain(text: &str) -> bool {
     let is_ascii = text.bytes().all(|byte| matches!(byte, b' '..=b'~'));

@@ -99,9 +99,9 @@ pub struct Behaviour {
     pub never_healthy: bool,
     /// Apps only: the time from process start until the program stops responding. It does not exit.
     pub hangs_after: Option<SpanRange>,
-    /// The time from process start until the program exits. By default, a command that contains
-    /// only `sleep` and `exit` is interpreted, and any other app runs forever. Any other job
-    /// requires this key.
+    /// The time from process start until the program exits. Without this key, a command that
+    /// contains only `sleep` and `exit` behaves as written. An app with any other command runs
+    /// forever, and a job with any other command requires this key.
     pub runs_for: Option<SpanRange>,
     /// With `runs_for`: the fraction of processes that exit with status 1 instead of 0.
     pub fails: Chance,
@@ -110,7 +110,8 @@ pub struct Behaviour {
     pub stops_after: SpanRange,
 }
 
-/// Creates or replaces apps, groups and jobs. It cancels deployments that lock these apps.
+/// Creates or replaces apps, groups and jobs. Running deployments that lock these apps are
+/// cancelled.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
@@ -162,7 +163,8 @@ impl ScaleEntry {
     }
 }
 
-/// Frameworks break the rules of the scheduler API. Afterwards they subscribe again and obey them.
+/// Makes frameworks break the rules of the scheduler API. When the step ends, they subscribe again
+/// and follow the rules.
 #[derive(Clone, Debug, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]

@@ -30,8 +30,8 @@ pub enum Release {
     #[default]
     #[serde(alias = "current")]
     Present,
-    /// The previous release. `previous` is an alias. Such a node is built from the same code, but
-    /// sends and stores only the fields of that release.
+    /// The previous release. `previous` is an alias. Such a node runs the current code, but sends
+    /// and stores only the fields that the previous release had.
     #[serde(alias = "previous")]
     Former,
     /// The oldest release whose wire format this build can write. Unlike the previous release, it
@@ -109,7 +109,7 @@ impl Default for Cluster {
 }
 
 impl Cluster {
-    /// The number and the host name of each agent whose group sets one.
+    /// The number and the host name of each agent whose group sets `hostname`.
     pub fn hostnames(&self) -> impl Iterator<Item = (u32, String)> {
         let groups = match &self.agents {
             Agents::Groups(groups) => &groups[..],
@@ -123,7 +123,8 @@ impl Cluster {
         (1..).zip(each).filter_map(named)
     }
 
-    /// The numbers of the agents that each name selects.
+    /// Maps each host name, and each name of the form `agent-N`, to the numbers of the agents that
+    /// it selects.
     #[must_use]
     pub fn agent_names(&self) -> BTreeMap<String, Vec<u32>> {
         let mut names: BTreeMap<String, Vec<u32>> = BTreeMap::new();
@@ -246,7 +247,7 @@ pub struct Hosts {
     pub late_by: Option<Span>,
 }
 
-/// The settings of clocks. The error of each clock is drawn within these bounds.
+/// Clock settings. Each node's clock error is drawn at random within these bounds.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]

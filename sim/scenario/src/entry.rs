@@ -1,5 +1,5 @@
-//! The format of steps in a scenario's file: there is a key for each possible action, and a step
-//! has exactly one of them.
+//! The file format of a scenario's steps. There is a key for each possible action, and a step must
+//! set exactly one of these keys.
 
 use super::apps::ScaleEntry;
 use super::step::{
@@ -12,7 +12,7 @@ use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer};
 use std::fmt;
 
-/// The names of everything that a scenario may wait for.
+/// The names of all events that can trigger a step with `when`.
 pub const OCCURRENCES: &[&str] = &[
     "leader-elected",
     "leader-serves",
@@ -240,8 +240,8 @@ impl StepEntry {
     }
 }
 
-/// Returns the only option that is given. If there is not exactly one, returns all that are given
-/// as an error.
+/// Returns the one option that is set. If none or several are set, the error contains all that are
+/// set.
 pub(super) fn only<T>(options: impl IntoIterator<Item = Option<T>>) -> Result<T, Vec<T>> {
     let mut given: Vec<T> = options.into_iter().flatten().collect();
     match given.len() {

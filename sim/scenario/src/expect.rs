@@ -24,7 +24,7 @@ pub const COUNTS: &[&str] = &[
     "agents_unreachable",
     // Agents that were removed permanently.
     "agents_removed",
-    // Registrations that a leader accepted from a disk that `clone` has copied.
+    // Registrations that a leader accepted from an agent whose disk is a `clone`.
     "clones_accepted",
     // Frameworks that were removed permanently.
     "frameworks_removed",
@@ -101,13 +101,13 @@ pub struct Liveness {
     /// How long the cluster may take to reach its goals after the faults are healed.
     pub within: Span,
     /// How long the cluster must stay unchanged after it has reached its goals. Not checked by
-    /// default. With `heal: false`, the run only continues for this long, and its assertions must
-    /// hold.
+    /// default. With `heal: false`, the cluster may change: the run just continues for this long,
+    /// and its assertions must hold.
     pub steady: Option<Span>,
     /// Which nodes must be running after all faults are healed.
     pub core: Core,
-    /// With `false`, nothing is healed: a lost host stays lost. The goals must then be reached as
-    /// soon as every step is over, or from `after` on if that is earlier.
+    /// With `false`, faults are never healed, so a lost host stays lost. The time limit for the
+    /// goals then starts when every step is over, or at `after` if that is earlier.
     pub heal: bool,
 }
 
@@ -213,7 +213,7 @@ pub type AtMost = BTreeMap<String, u64>;
 /// A goal that must be reached.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Eventually {
-    /// One of [`GOALS`].
+    /// The name of the goal, which is one of [`GOALS`].
     pub goal: String,
     /// The time limit for the goal, counted from when the faults are healed. The default is the end
     /// of the liveness phase.

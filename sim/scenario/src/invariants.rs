@@ -2,10 +2,11 @@
 
 use tepui_core::{agent, allocator, log, master, registry, scheduler};
 
-/// The name of the invariant that a run with too many events violates.
+/// The name of the invariant that is violated when a run has too many events.
 pub const NO_PROGRESS: &str = "run.makes-progress";
 
-/// The name of the invariant that nodes of both releases can read each other's data.
+/// The name of the invariant that nodes of the current and the previous release can read each
+/// other's data.
 pub const NEIGHBOURS: &str = "releases.neighbours-read-each-other";
 
 /// The names and descriptions of the cluster-wide invariants. The invariants of a single state

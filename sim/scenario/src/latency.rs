@@ -29,13 +29,14 @@ pub enum Latency {
     Lognormal {
         /// The median latency.
         median: Span,
-        /// How far one standard deviation lies above the median, in percent.
+        /// How much longer than the median a latency is at one standard deviation above it, in
+        /// percent.
         spread_percent: u32,
     },
 }
 
 impl Latency {
-    /// The latency that is always `duration`.
+    /// A latency that is always `duration`.
     #[must_use]
     pub const fn constant(duration: Duration) -> Latency {
         Latency::Constant(Span(duration))
@@ -73,8 +74,9 @@ impl Latency {
                 median,
                 spread_percent,
             } => {
-                // The sum of four uniforms is close enough to a normal: variance 4/12, so that
-                // twice its deviation from the mean, times sqrt(3)/2, has deviation one.
+                // Approximate a normal distribution by the sum of four uniform values. The sum has
+                // a variance of 4/12, so multiplying its deviation from the mean by sqrt(3) gives a
+                // standard deviation of one.
                 let draw = rng.next_u64();
                 let sum: i64 = (0..4).map(|i| ((draw >> (16 * i)) & 0xffff) as i64).sum();
                 let deviation = (sum - 2 * 0xffff) * 7_094 / 4_096;
@@ -103,7 +105,7 @@ impl<'de> Visitor<'de> for LatencyVisitor {
     }
 }
 
-/// Accepts the derived form, or a single duration.
+/// Accepts a map such as `{ uniform: [1ms, 5ms] }`, or a single duration for a constant latency.
 impl<'de> Deserialize<'de> for Latency {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Latency, D::Error> {
         deserializer.deserialize_any(LatencyVisitor)
@@ -221,7 +223,8 @@ mod tests {
         });
         let at = |share: usize| all[all.len() * share / 1000];
         assert!((9_500_000..10_500_000).contains(&at(500)), "{}", at(500));
-        // One standard deviation above is twice the median, one below is half of it.
+        // The latency at one standard deviation above the median is twice the median. At one
+        // standard deviation below, it is half of the median.
         assert!((18_500_000..21_500_000).contains(&at(841)), "{}", at(841));
         assert!((4_600_000..5_400_000).contains(&at(159)), "{}", at(159));
     }

@@ -55,7 +55,7 @@ pub use workload::{
 use crate::units::Span;
 use serde::Deserialize;
 
-/// The JSON schema of scenarios. A test in `reference` writes it.
+/// The JSON schema of scenarios. A test in the `reference` module generates the file.
 pub const SCHEMA: &str = include_str!("../schema.json");
 
 /// A whole scenario.
@@ -108,7 +108,7 @@ impl Scenario {
         all
     }
 
-    /// The ids of apps in the steps `fail_checks`.
+    /// The ids of the apps that `fail_checks` steps name.
     pub fn apps_with_failing_checks(&self) -> impl Iterator<Item = &String> {
         self.steps().filter_map(|step| match &step.action {
             Action::FailChecks(app) => Some(app),

@@ -43,8 +43,8 @@ pub(crate) fn check(scenario: &Scenario) -> Result<(), String> {
         Agents::Groups(groups) => groups.iter().map(|group| u64::from(group.count)).sum(),
     };
     at_most("cluster: agents", agents, AGENTS_MAX)?;
-    // Test the allocation now, because a later failure would abort the process. This memory is
-    // never touched.
+    // Test now whether the memory can be allocated, because a failed allocation during the run
+    // would abort the process. The test does not touch the memory.
     let mut probe = Vec::<u8>::new();
     let needed = agents as usize * AGENT_BYTES_MIN;
     if std::hint::black_box(&mut probe)

@@ -1,4 +1,4 @@
-//! Reads and checks scenarios. An error has the cause and, if known, the line.
+//! Reads and validates scenarios. An error states its cause and, if known, the line number.
 
 use super::suggest::nearest;
 use super::{
@@ -74,8 +74,8 @@ fn read(path: &Path) -> io::Result<String> {
     String::from_utf8(bytes).map_err(|_| io::Error::other("it is not UTF-8: save it as UTF-8"))
 }
 
-/// Whether the scenario sets nothing but a seed. Every key has a default, so it would pass without
-/// testing anything.
+/// Whether the scenario sets nothing but a seed. Every key has a default, so such a scenario would
+/// pass without testing anything.
 fn is_empty(text: &str) -> bool {
     let lines = text
         .trim_start_matches('\u{feff}')
@@ -107,7 +107,8 @@ pub fn parse(file: &str, text: &str) -> Result<Scenario, Bad> {
     })?;
     check(&scenario).map_err(|message| bad(None, message))?;
     if !scenario.liveness.heal && scenario.cluster.kind == Kind::Whole {
-        // The other goals need every node.
+        // Without healing, nodes may stay down. So by default, check only the goals that do not
+        // require every node to be up.
         let goals = ["leader", "tasks.all-running", "operators.done"].map(|goal| Eventually {
             goal: goal.into(),
             within: None,
@@ -172,7 +173,7 @@ fn check(scenario: &Scenario) -> Result<(), String> {
     check_counts(scenario)
 }
 
-/// Checks that there is a node for each name in a target.
+/// Checks that each node name in a target refers to a node of the cluster.
 fn check_names(scenario: &Scenario) -> Result<(), String> {
     let mut known: Vec<String> = (1..=scenario.cluster.masters)
         .map(|n| format!("master-{n}"))
@@ -247,7 +248,8 @@ fn check_demands(scenario: &Scenario) -> Result<(), String> {
     if apps > 0
         && (expect.at_most.keys().chain(expect.at_least.keys())).any(|name| name == "task_restarts")
     {
-        // `task_restarts` requires numbered instances, which apps do not have.
+        // `task_restarts` recognises a restart by the instance number in the task id, but the task
+        // ids of apps have no such number.
         return Err(
             "expect: with `apps`, use `task_starts` or `serving`, not `task_restarts`".into(),
         );

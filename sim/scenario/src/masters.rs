@@ -1,11 +1,11 @@
-//! Steps that change the masters of a running cluster.
+//! Steps that change the set of masters in a running cluster.
 
 use super::Target;
 use super::entry::only;
 use serde::Deserialize;
 
-/// One change of the masters. The request is repeated until it is done or refused. New masters come
-/// from `cluster.spare_masters`.
+/// One change to the set of masters. The request is retried until it succeeds or is refused. New
+/// masters come from `cluster.spare_masters`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(try_from = "MastersEntry")]
 pub enum MastersStep {

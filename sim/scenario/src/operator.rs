@@ -35,8 +35,8 @@ pub enum OperatorStep {
     MachinesDown(Target),
     /// Brings the machines of these agents back up.
     MachinesUp(Target),
-    /// Adds the host with this number to the registry. Simulated nodes have no certificates, so the
-    /// host is only a record.
+    /// Adds the host with this number to the registry. Simulated nodes have no certificates, so
+    /// this only creates a record and affects no node.
     JoinHost(u64),
     /// Revokes the host with this number.
     RevokeHost(u64),
@@ -106,8 +106,8 @@ pub(crate) struct OperatorEntry {
     reactivate: Option<Target>,
     mark_gone: Option<Target>,
     maintenance: Option<Target>,
-    /// With `maintenance`: the time until it starts. The default is immediately. Apps move 5
-    /// minutes earlier.
+    /// With `maintenance`: the time until the maintenance starts. The default is immediately. Tasks
+    /// of apps are moved 5 minutes before the start.
     starts_in: Option<Span>,
     /// With `maintenance`: its announced length. The default is 1min.
     lasts: Option<Span>,

@@ -7,7 +7,7 @@ const VALUES_MAX: usize = 5_000_000;
 
 const WHOLE: &str = "a whole number from 0 on, without a unit";
 
-/// Phrases in the parser's errors, and their replacements.
+/// Phrases in the parser's error messages, each with the plainer phrase that replaces it.
 const WORDS: [(&str, &str); 17] = [
     (
         "cannot deserialize null into string; use Option<String>",
@@ -85,7 +85,7 @@ pub(crate) fn options() -> Options {
     let mut options = Options::default();
     if let Some(budget) = &mut options.budget {
         budget.max_nodes = VALUES_MAX;
-        // A list or a mapping has an event for its start, and one for its end.
+        // A list or a mapping produces two parser events: one for its start, and one for its end.
         budget.max_events = 2 * VALUES_MAX + 10;
     }
     options

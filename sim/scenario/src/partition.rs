@@ -25,7 +25,8 @@ pub enum Shape {
     Scatter(Target),
     /// Splits these nodes into two random halves that cannot reach each other.
     Halves(Target),
-    /// Like `halves`, but the nodes of each target share a host and stay together.
+    /// Like `halves`, but each listed target stands for one host, whose nodes stay in the same
+    /// half.
     HalvesOfHosts(Vec<Target>),
     /// Splits all other masters into two random halves that cannot reach each other. The listed
     /// masters still reach both halves.

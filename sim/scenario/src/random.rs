@@ -4,7 +4,7 @@ use super::Target;
 use crate::units::{Chance, Span};
 use serde::Deserialize;
 
-/// Random events that are requests of operators.
+/// The keys of `random` that are operator requests.
 pub const REQUESTS: &[&str] = &[
     "drain",
     "deactivate",
@@ -17,7 +17,7 @@ pub const REQUESTS: &[&str] = &[
     "delete_token",
 ];
 
-/// Random faults of schedulers, executors and clocks.
+/// The keys of `random` that affect schedulers, executors and clocks.
 pub const LIVES: &[&str] = &[
     "crash_scheduler",
     "crash_executor",
@@ -37,9 +37,9 @@ pub struct Random {
     pub from: Option<Span>,
     /// When random faults stop. The default is the time at which all faults are healed.
     pub until: Option<Span>,
-    /// The probability that a kind of fault is used with a seed. It is drawn for each kind and
-    /// seed. If absent, all kinds are used with all seeds. Using only some of the kinds finds more
-    /// bugs: some faults hide the bugs that others would show, and runs with fewer kinds are
+    /// The probability that each kind of fault is enabled in a run. It is drawn separately for each
+    /// kind and seed. If absent, all kinds are always enabled. Enabling only some kinds finds more
+    /// bugs: some faults hide bugs that other faults would reveal, and runs with fewer kinds are
     /// faster.
     pub mix: Option<Chance>,
     /// Processes are killed with SIGKILL, and started again some time later.
@@ -73,15 +73,18 @@ pub struct Random {
     /// Hosts lose power, and boot again some time later. The write that was in progress may be only
     /// partly on the disk.
     pub torn: Option<Rate>,
-    /// A record on a disk is damaged. A master is affected only while all other masters vote.
+    /// A record on a disk is corrupted. A master is affected only while all other masters are able
+    /// to vote.
     pub rot: Option<Rate>,
-    /// The end of a journal is cut off. A master is affected only while all other masters vote.
+    /// A journal is truncated. A master is affected only while all other masters are able to vote.
     pub cut: Option<Rate>,
-    /// A disk is replaced by an older copy of itself. The journal's mark, which is stored
-    /// elsewhere, shows this. A master is affected only while all other masters vote.
+    /// A disk is replaced by an older copy. The node detects this by the journal's mark, a count of
+    /// durable records that is stored elsewhere. A master is affected only while all other masters
+    /// are able to vote.
     pub old_copy: Option<Rate>,
-    /// Records are damaged on two masters at the same time, while all masters vote. None of these
-    /// records has a vote that is still needed, and each lost value is intact on the other master.
+    /// Records are corrupted on two masters at the same time, while all masters are able to vote.
+    /// None of these records holds a vote that is still needed, and each lost value is intact on
+    /// the other master.
     pub rot_two: Option<Rate>,
     /// Wall clocks jump forward or back.
     pub clock_jump: Option<Rate>,
@@ -116,12 +119,12 @@ pub struct Random {
     pub teardown: Option<Rate>,
     /// A monotonic clock runs much too fast or too slow for a while.
     pub drift: Option<Rate>,
-    /// A process is restarted with the previous release, or with the current release if it runs the
-    /// previous one.
+    /// A process is restarted with the other release: the previous release if it ran the current
+    /// release, and vice versa.
     pub upgrade: Option<Rate>,
-    /// Agents are cut off from the leader, in one direction or both, and still reach the other
-    /// masters. Without `of`, this affects all agents half of the time, and otherwise a random
-    /// fraction.
+    /// Agents are cut off from the leader, in one direction or both, but still reach the other
+    /// masters. Without `of`, half of these faults affect all agents, and the rest affect a random
+    /// fraction of the agents.
     pub strand: Option<Rate>,
     /// Operators join a new host, and revoke it some time later.
     pub revoke_host: Option<Rate>,

@@ -38,17 +38,17 @@ pub enum Trigger {
     When(Condition),
 }
 
-/// A condition: something has happened often enough.
+/// The condition that an event has happened a given number of times.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Condition {
-    /// One of [`OCCURRENCES`](crate::OCCURRENCES).
+    /// The name of the event, which is one of [`OCCURRENCES`](crate::OCCURRENCES).
     pub occurrence: String,
-    /// How often the occurrence must have happened.
+    /// How many times the event must have happened.
     pub count: u64,
     /// Whether `count` is the number of tasks that run at the same time, not the number of tasks
     /// that have ever started.
     pub running_now: bool,
-    /// Only what happens at these nodes counts; at all nodes if absent.
+    /// Only events at these nodes count. If absent, events at all nodes count.
     pub of: Option<Target>,
 }
 
@@ -57,7 +57,7 @@ pub struct Condition {
 pub struct Repeat {
     /// The time between two executions of the step.
     pub every: Duration,
-    /// How often the step is executed in total. If absent, it is repeated until everything is
+    /// How many times the step is executed in total. If absent, it is repeated until all faults are
     /// healed.
     pub times: Option<u32>,
 }
@@ -134,7 +134,7 @@ pub enum Action {
     /// Running tasks are not affected.
     FailTasks(Target),
     /// All instances of the app with this id stop being ready and fail their checks. They recover
-    /// afterwards.
+    /// when the step ends.
     FailChecks(String),
 }
 
@@ -149,8 +149,8 @@ impl Step {
         all
     }
 
-    /// The time at which the step is over. If the step waits for a condition, this is the time
-    /// since the condition became true.
+    /// The time at which the step is over. For a step that waits for a condition, this time is
+    /// relative to the moment when the condition becomes true.
     #[must_use]
     pub fn ends(&self, cluster: &Cluster) -> Duration {
         let at = match self.trigger {
@@ -252,7 +252,7 @@ impl Action {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct CloneStep {
-    /// The agent whose disk is copied. It is not disturbed.
+    /// The agent whose disk is copied. It keeps running.
     pub of: Target,
     /// The agents whose disks are replaced. They keep their addresses.
     pub to: Target,
@@ -318,23 +318,24 @@ pub struct Disk {
     /// node is started again.
     #[serde(default)]
     pub rot: bool,
-    /// On each of these masters, one durable record is damaged at the same time. None of these
-    /// records has a vote that is still needed, and no value is lost on two masters. The masters
-    /// are killed first, and started again.
+    /// On each of these masters, one durable record is corrupted at the same time. None of these
+    /// records holds a vote that is still needed, and no value is lost on two masters. The masters
+    /// are killed before, and restarted afterwards.
     #[serde(default)]
     pub rot_values: bool,
-    /// The end of the journal is cut off. The node is killed first, and started again.
+    /// The journal is truncated. The node is killed before, and restarted afterwards.
     #[serde(default)]
     pub cut: bool,
     /// The contents of the disk are copied, for a later `restore`.
     #[serde(default)]
     pub save: bool,
-    /// The last copy replaces the contents of the disk. The node is killed first, and started
-    /// again.
+    /// The copy from the last `save` replaces the contents of the disk. The node is killed before,
+    /// and restarted afterwards.
     #[serde(default)]
     pub restore: bool,
-    /// With `cut` or `restore`: the journal's mark is lost as well. It is stored outside of the
-    /// work directory, and would show that records are missing.
+    /// With `cut` or `restore`: the journal's mark is lost as well. The mark counts the durable
+    /// records and is stored outside of the work directory, so it would reveal that records are
+    /// missing.
     #[serde(default)]
     pub unmarked: bool,
     /// The host loses power, and the node is started again. The write that was in progress may be

@@ -188,7 +188,8 @@ impl Chance {
 
     /// Draws a random number, and returns `true` with this probability.
     pub fn draw(self, rng: &mut tepui_core::rng::Rng) -> bool {
-        // A probability of zero draws no random number, so that it does not change later draws.
+        // With a probability of zero, do not consume a random number, so that later draws are not
+        // affected.
         self.per_billion != 0 && rng.below(1_000_000_000) < u64::from(self.per_billion)
     }
 }

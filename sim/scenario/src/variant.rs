@@ -8,7 +8,7 @@ use serde::Deserialize;
 /// combination.
 pub const VARIANTS_MAX: usize = 5;
 
-/// Changed settings for some runs. The seed decides whether a run uses them.
+/// Configuration overrides that apply to some runs. The seed decides whether a run uses them.
 #[derive(Clone, Debug, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]

@@ -174,14 +174,14 @@ pub struct Reserver {
     pub settings: Settings,
 }
 
-/// A scheduler of another crate; see `tepui_sim::author::Schedulers`.
+/// A scheduler that is defined in another crate; see `tepui_sim::author::Schedulers`.
 #[derive(Clone, Debug, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct OwnScheduler {
     /// The name with which the scheduler was added to `tepui_sim::author::Schedulers`.
     pub logic: String,
-    /// The framework's name. If absent, it is the name of the logic.
+    /// The framework's name. The default is the value of `logic`.
     #[serde(default)]
     pub name: Option<String>,
     /// How many frameworks of this kind there are. If there are several, a number is added to their
@@ -211,7 +211,7 @@ impl OwnScheduler {
 pub struct ReplicatedScheduler {
     /// The name with which the scheduler was added to `tepui_sim::author::Schedulers`.
     pub logic: String,
-    /// The scheduler's name. If absent, it is the name of the logic.
+    /// The scheduler's name. The default is the value of `logic`.
     #[serde(default)]
     pub name: Option<String>,
     /// How many instances there are. If there are several, a number is added to their names.
@@ -220,7 +220,7 @@ pub struct ReplicatedScheduler {
     /// The settings that all frameworks have.
     #[serde(default)]
     pub framework: FrameworkSettings,
-    /// Changes to the settings that the scheduler's users define.
+    /// Overrides for the settings of the scheduler's simulated users.
     #[serde(default)]
     pub settings: Settings,
 }

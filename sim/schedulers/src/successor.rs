@@ -11,7 +11,8 @@ use tepui_jobs::Jobs;
 use tepui_services::{AppView, Health, PathId, Services, Task};
 use tepui_sim::replicated::Context;
 
-/// The entries that the masters have stored, if they include all writes of the leader.
+/// The entries that the masters have stored. `None` if the leader has writes that are not stored
+/// yet.
 pub(crate) fn entries<L: Replicated>(cx: &Context<'_, L>) -> Option<Entries> {
     if !cx.is_stored() {
         return None;
@@ -87,8 +88,8 @@ fn stored(view: &AppView) -> AppView {
     };
     AppView {
         tasks: Arc::new(view.tasks.values().map(task).collect()),
-        // The warning's text depends on the masters' list of secrets, which is not stored with the
-        // scheduler.
+        // Ignore the warning's text. It depends on the masters' list of secrets, which is not part
+        // of the scheduler's stored state.
         secret_warning: view.secret_warning.as_ref().map(|_| String::new()),
         ..view.clone()
     }

@@ -1,6 +1,6 @@
-//! Determines when the leader's timeouts can be checked, even in runs with faults.
+//! Determines the moments at which the leader's timeouts can be checked, even in runs with faults.
 //!
-//! All times come from the leader's own clocks, so drift needs no tolerance.
+//! All times come from the leader's own clocks, so the checks need no tolerance for clock drift.
 
 use std::time::Duration;
 use tepui_core::scheduler::replicated::Replicated;
@@ -25,8 +25,8 @@ pub(crate) struct Tenure {
 }
 
 impl Tenure {
-    /// Returns whether timeouts should be checked now: the leader reports that nothing is due, and
-    /// has released all its calls and outputs. Call this after each step.
+    /// Returns whether timeouts should be checked now, which requires that the leader reports
+    /// nothing as due, and has released all its calls and outputs. Call this after each step.
     pub fn on_step<L: Replicated>(&mut self, cx: &Context<'_, L>, leader: &L, now: Now) -> bool {
         if let Some(previous) = self.previous.replace(now) {
             let passed = now.mono.since(previous.mono).as_millis() as i64;

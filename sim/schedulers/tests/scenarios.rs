@@ -9,7 +9,7 @@ fn run(name: &str, seeds: u64) {
     check(format!("scenarios/{name}.yaml"), &schedulers(), 1..=seeds);
 }
 
-/// Like [`run`], and requires that the seeds together reach the cases with these probes.
+/// Like [`run`], but also requires that each of `probes` is hit by at least one seed.
 fn reach(name: &str, seeds: u64, probes: &[&str]) {
     let path = format!("scenarios/{name}.yaml");
     let plan = Plan::load_with(path.as_ref(), &schedulers()).unwrap_or_else(|bad| panic!("{bad}"));
@@ -17,7 +17,8 @@ fn reach(name: &str, seeds: u64, probes: &[&str]) {
     for seed in 1..=seeds {
         let (outcome, _) = Run::new(&plan, seed, Options::default()).finish();
         if outcome.verdict != Verdict::Passed {
-            // Reports the cause, and the command that shows the timeline.
+            // This panics with the cause of the failure, and with the command that shows the
+            // timeline.
             check(&path, &schedulers(), seed..=seed);
         }
         missed.retain(|probe| !outcome.probes.contains_key(probe));

@@ -22,7 +22,8 @@ impl AccessChecker {
             return;
         };
         for change in changes {
-            // Real ids are random, but a scenario may use a number again.
+            // Real token ids are random and never repeat, but a scenario may reuse the number of a
+            // deleted token. That id is then valid again.
             if let Change::AddToken { id, .. } = change {
                 self.deleted.remove(id);
             }

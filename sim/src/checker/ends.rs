@@ -138,7 +138,7 @@ impl EndsChecker {
     }
 }
 
-/// Whether the reported state allows the agent to return with this task.
+/// Whether the reported task state allows the task's agent to return later.
 fn may_return(status: &TaskStatus) -> bool {
     matches!(status.state, TaskState::Unreachable | TaskState::Lost)
 }

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use tepui_core::ids::{FrameworkId, TaskId};
 use tepui_core::model::TaskState;
 
-/// Tasks whose process exited with status 0. A task is removed if its executor can no longer report
-/// that.
+/// Tracks the tasks whose process exited with status 0. A task is dropped from the checker if its
+/// executor is killed and can no longer report that success.
 #[derive(Debug, Default)]
 pub struct ExitChecker {
     finished: BTreeMap<(FrameworkId, TaskId), NodeIndex>,

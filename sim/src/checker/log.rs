@@ -31,9 +31,10 @@ struct Replica {
     seen_promised: Ballot,
     seen_learned: Position,
     seen_incarnation: Option<Incarnation>,
-    /// Set when the replica loses durable data, until it votes again: its incarnation before the
-    /// loss, and the last position that had been acknowledged to a client. With a new incarnation,
-    /// it must learn the log up to there before it votes.
+    /// Set from when the replica loses durable data until it votes again. Holds its incarnation
+    /// before the loss, and the last position that had been acknowledged to a client by then. If
+    /// the replica returns with a new incarnation, it must learn the log up to that position before
+    /// it votes.
     owed: Option<(Option<Incarnation>, Position)>,
 }
 
@@ -59,7 +60,7 @@ pub struct LogChecker {
     pub is_unrecoverable: bool,
 }
 
-/// How many ballots the checker keeps. Older ones are not needed for its checks.
+/// How many recent ballots the checker keeps. Its checks do not need older ballots.
 const BALLOTS_KEPT: usize = 4_096;
 
 impl LogChecker {
@@ -74,7 +75,8 @@ impl LogChecker {
         self.replicas[replica].owed.is_some()
     }
 
-    /// Called when a replica's process dies. It may then forget promises that were not durable.
+    /// Called when a replica's process dies. The replica is then allowed to lose promises that were
+    /// not durable.
     pub fn on_death(&mut self, replica: usize) {
         if let Some(replica) = self.replicas.get_mut(replica) {
             replica.promised = replica.durable.promised;
@@ -93,8 +95,8 @@ impl LogChecker {
         };
     }
 
-    /// Called when a replica loses a part of its durable data. It may keep its incarnation only if
-    /// it still has all promises and votes that it reported with this incarnation.
+    /// Called when a replica loses some of its durable data. The replica may keep its incarnation
+    /// only if it still has all promises and votes that it reported under that incarnation.
     pub fn on_loss(&mut self, replica: usize) {
         let acknowledged = self.acknowledged;
         let replica = &mut self.replicas[replica];
@@ -303,7 +305,8 @@ impl LogChecker {
         let value = fingerprint(action);
         let has = |slot: &&usize| {
             let replica = &self.replicas[**slot];
-            // This replica has lost data. It may have had the entry, so it counts.
+            // A replica that has lost data may have had the entry before the loss, so it counts as
+            // having it.
             replica.owed.is_some() || replica.durable.has(position, value)
         };
         let count = voters.iter().filter(has).count();
@@ -398,9 +401,10 @@ impl LogChecker {
 }
 
 impl Durable {
-    /// Checks the entries in a promise. None may have a lower ballot than on the replica's disk, or
-    /// a candidate would adopt another value. Learned entries are final, and one that was accepted
-    /// at the promised ballot may still wait for the disk.
+    /// Checks the entries that a replica reports in a promise. No entry may have a lower ballot
+    /// than the one on the replica's disk, because a candidate could then adopt the wrong value.
+    /// There are two exceptions: learned entries are final, and an entry that was accepted at the
+    /// promised ballot may still be waiting for the disk.
     fn remembers(&self, promise: &Promise) -> Result<(), Broken> {
         for entry in &promise.entries {
             let kept = self
@@ -444,7 +448,8 @@ impl Durable {
         Ok(())
     }
 
-    /// Records that a replica has learned a value, which may replace only an accepted one.
+    /// Records that a replica has learned a value. It may replace an accepted value, but not a
+    /// different learned value.
     fn learn(&mut self, position: Position, action: &Action) -> Result<(), Broken> {
         let value = fingerprint(action);
         let known = self.accepted.find(position).copied();

@@ -18,8 +18,8 @@ impl MembershipChecker {
     /// Called when a leader reports the state of a task to a scheduler.
     ///
     /// # Errors
-    /// If the state means that the agent is unreachable or gone, but the registry does not confirm
-    /// this. Then the next leader would report another state.
+    /// If the state means that the agent is unreachable or gone, but the registry does not record
+    /// this. After a failover, the next leader would then report a different state.
     pub fn on_status(&self, registry: &Registry, status: &TaskStatus) -> Result<(), Broken> {
         let Some(agent) = &status.agent_id else {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Checks the offers that a leader makes, against the messages between the leader and the
+//! Checks the offers that a leader makes, using only the messages between the leader and the
 //! schedulers. The allocator's own state is not used.
 
 use super::Broken;
@@ -40,7 +40,8 @@ impl Refusal {
 }
 
 impl OfferState {
-    /// Forgets what a framework has declined, so that it may be offered to the framework again.
+    /// Clears a framework's filters, so that the resources that it has declined may be offered to
+    /// it again.
     fn forget_declined(&mut self, framework: &FrameworkId) {
         for declined in self.declined.values_mut() {
             declined.retain(|refusal| refusal.framework != *framework);
@@ -72,8 +73,9 @@ impl OfferState {
         let Some(refusal) = declined.find(|refusal| refusal.is_by(framework, role)) else {
             return Ok(());
         };
-        // With quotas, a repeated offer may be correct: the agent may have more resources than were
-        // declined, while a limit allows only the declined part. So this case is not checked.
+        // Skip the check if there are quotas. The agent may then have more free resources than were
+        // declined, which justifies a new offer, while a quota limit trims that offer down to the
+        // declined resources.
         let is_more = has_quotas || !refusal.resources.contains(&offer.resources);
         Broken::unless(is_more, "offers.declined-stay-away", || {
             let left = refusal.until.since(now);
@@ -185,8 +187,9 @@ impl OfferChecker {
             Call::Suppress { roles } => suppressed.extend(all(roles, own)),
             Call::Revive { roles } => {
                 if roles.is_empty() {
-                    // If the framework subscribed before this master began to lead, its roles are
-                    // not known here.
+                    // An empty list means all roles. Clear the whole set, because the framework's
+                    // roles are not known here if it subscribed before this master became the
+                    // leader.
                     suppressed.clear();
                 }
                 for role in roles {
@@ -199,7 +202,7 @@ impl OfferChecker {
     }
 
     /// Called when an agent leaves, returns or changes. Its resources may then be offered again,
-    /// although they were declined.
+    /// even if they were declined.
     pub fn on_agent_changed(&mut self, master: usize, agent: &AgentId) {
         if let Some(books) = self.0.get_mut(&master) {
             books.declined.remove(agent);
@@ -266,7 +269,8 @@ mod tests {
         Role::new("web").expect("a good role")
     }
 
-    /// Offers a registered agent, and returns the invariant that the offer violates.
+    /// Checks an offer of `resources` at the time `now`, and returns the name of the invariant that
+    /// it violates, if any.
     fn broken(checker: &mut OfferChecker, now: u64, resources: &str) -> Option<&'static str> {
         let books = checker.0.entry(0).or_default();
         let result = books.check_offer(Time::from_nanos(now), false, &offer(resources));

@@ -10,7 +10,7 @@ use tepui_core::model::{MachineId, MachineMode, Offer, ResourceOperation};
 use tepui_core::registry::Registry;
 use tepui_core::resources::Role;
 
-/// Why an agent gets no new tasks after a completed request.
+/// Why a completed operator request has excluded an agent from new tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Aside {
     Deactivated,
@@ -18,8 +18,8 @@ enum Aside {
     Gone,
 }
 
-/// What a request changes. If two open requests change the same thing, it is not known which of
-/// them takes effect last.
+/// What a request changes. If two pending requests have the same subject, the checker cannot tell
+/// which takes effect last.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Subject {
     Agent(AgentId),
@@ -45,8 +45,8 @@ pub struct OperatorChecker {
 }
 
 impl OperatorChecker {
-    /// Called when a master receives a request. Until the request is answered, it is not known
-    /// whether it has taken effect. So what it may change is not checked.
+    /// Called when a master receives a request. Until the response, the request may or may not have
+    /// taken effect, so the state that it may change is not checked.
     pub fn on_request(&mut self, id: RequestId, request: &Request) {
         match request {
             Request::ReactivateAgent { agent_id }
@@ -87,8 +87,8 @@ impl OperatorChecker {
         self.open.insert(id, request.clone());
     }
 
-    /// Called when another master becomes the leader. It never answers the requests that the
-    /// previous leader received.
+    /// Called when another master becomes the leader. Requests that the previous leader received
+    /// will never be answered.
     pub fn on_leader(&mut self) {
         self.open.clear();
         self.looked_at = None;
@@ -218,8 +218,8 @@ impl OperatorChecker {
             return Ok(());
         }
         self.looked_at = Some(registry.version());
-        // The registry forgets removed agents, and so it also forgets what operators requested for
-        // them.
+        // The registry drops the records of removed agents, including the effects of operator
+        // requests on them.
         self.aside.retain(|id, _| {
             registry.admitted().contains_key(id)
                 || registry.unreachable().contains_key(id)

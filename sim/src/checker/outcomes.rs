@@ -1,4 +1,5 @@
-//! Checks that a scheduler receives the outcome of each operation to which it has given an id.
+//! Checks that a scheduler receives the outcome of each operation for which it has set an operation
+//! id.
 
 use super::Broken;
 use crate::node::NodeIndex;
@@ -16,7 +17,7 @@ const SOON: Duration = Duration::from_secs(5);
 /// The outcomes that agents have reported, and whether schedulers have received them.
 #[derive(Debug, Default)]
 pub struct OutcomeChecker {
-    /// The framework of each operation that has an id from its scheduler.
+    /// For each operation whose scheduler has set an operation id, its framework.
     named: BTreeMap<OperationUuid, FrameworkId>,
     acknowledged: BTreeSet<UpdateId>,
     elected: BTreeMap<NodeIndex, SimTime>,

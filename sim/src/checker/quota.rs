@@ -1,5 +1,5 @@
-//! Checks that offers respect the limits of quota. For this, the leader's tasks, reservations and
-//! offers are added up without using the allocator.
+//! Checks that offers respect quota limits. The checker sums up the leader's tasks, reservations
+//! and offers itself, without using the allocator.
 
 use super::Broken;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +15,8 @@ pub struct QuotaChecker {
     /// The names of offered resources, by top-level role.
     offered: BTreeMap<Role, BTreeSet<String>>,
     /// For each leader, how many agents have re-registered before its first offer. `None` after
-    /// that offer, or once there was no quota, because then there is nothing to check.
+    /// that offer, or if the leader had no quota at some point, because then there is nothing left
+    /// to check.
     awaited: BTreeMap<Ballot, Option<Awaited>>,
 }
 
@@ -97,7 +98,8 @@ impl QuotaChecker {
     }
 }
 
-/// The amounts to which limits apply: those that are neither reserved nor revocable.
+/// The part of `resources` to which quota limits apply: the resources that are neither reserved nor
+/// revocable.
 fn bounded(resources: &Resources) -> Quantities {
     let mut sum = Quantities::ZERO;
     for item in resources {

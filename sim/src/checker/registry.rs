@@ -21,11 +21,12 @@ pub struct RegistryChecker {
     admitted: Vec<Admitted>,
 }
 
-/// The admitted agents of a replica when they were last hashed. They are most of a registry, and
-/// few entries of the log change them.
+/// A cache of the hash of a replica's admitted agents. They make up most of a registry, and few log
+/// entries change them.
 #[derive(Debug, Default)]
 struct Admitted {
-    /// Holding these `Arc`s prevents an admission from being modified in place.
+    /// The agents from which `digest` was computed. Holding these `Arc`s prevents the registry from
+    /// modifying an admission in place, so every change results in a new pointer.
     agents: Vec<(AgentId, Arc<Admission>)>,
     digest: Option<u128>,
 }

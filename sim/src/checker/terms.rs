@@ -13,7 +13,7 @@ use tepui_core::registry::Registry;
 pub struct TermChecker {
     /// The terms in which an instance was elected, each with the index of its scheduler.
     begun: BTreeSet<(usize, u64)>,
-    /// The scheduler and the term of each launch that no master has passed on yet.
+    /// The scheduler and the term of each launch that no master has forwarded to an agent yet.
     launches: BTreeMap<TaskId, (String, u64)>,
 }
 

@@ -1,5 +1,5 @@
 //! Checks that created volumes exist and keep their data until a framework or an operator requests
-//! to destroy them.
+//! their destruction.
 
 use super::Broken;
 use super::words::or_none;
@@ -19,7 +19,8 @@ const KEPT: &str = "volumes.data-is-kept";
 pub struct VolumeChecker {
     /// Volumes that were reported as created, and may contain data.
     kept: BTreeMap<usize, BTreeSet<Key>>,
-    /// Volumes that a framework or an operator requested to destroy, whether or not this was done.
+    /// Volumes that a framework or an operator has requested to destroy, whether or not the request
+    /// succeeded.
     doomed: BTreeSet<Key>,
 }
 

@@ -74,7 +74,7 @@ pub struct ShrinkArguments {
     /// The failing seed. Defaults to the scenario's seed, or 1.
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
-    /// The maximum number of runs to try. The same number gives the same result on every machine.
+    /// The maximum number of runs to try. The same limit gives the same result on every machine.
     #[arg(long, value_name = "N", default_value_t = 3_000)]
     pub runs: u64,
 }

@@ -4,7 +4,8 @@ use crate::run::{Outcome, Verdict};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
 
-/// How many seeds are kept for each cause, to repeat its failure. The smallest ones are kept.
+/// How many seeds are kept for each cause, so that users can reproduce the failure. The smallest
+/// seeds are kept.
 const SEEDS_SHOWN: usize = 3;
 
 /// The cause of a failure: its message without the numbers that differ from seed to seed.
@@ -98,8 +99,8 @@ impl<'de> Deserialize<'de> for Causes {
     }
 }
 
-/// Replaces the numbers and random ids in a message by `#`. If neighbouring items of a list are
-/// equal after that, only one of them is kept.
+/// Replaces the numbers and random ids in a message with `#`. Adjacent list items that are equal
+/// after that are collapsed into one.
 fn without_numbers(message: &str) -> String {
     let mut text = String::with_capacity(message.len());
     let mut word = String::new();

@@ -1,5 +1,5 @@
-//! Measures the CPU time of a thread. Wall time shows little about the work of a thread if other
-//! processes use the CPUs too.
+//! Measures the CPU time of a thread. Wall time is a poor measure of a thread's work when other
+//! processes compete for the CPUs.
 
 use std::fs;
 use std::time::{Duration, Instant};

@@ -40,7 +40,7 @@ fn add_yaml_files(
     files: &mut Vec<PathBuf>,
 ) -> Result<(), String> {
     let unreadable = |error: io::Error| format!("{}: {error}", directory.display());
-    // Symbolic links may form a loop.
+    // Skip a directory that was already visited, because symbolic links may form a loop.
     if !visited.insert(directory.canonicalize().map_err(unreadable)?) {
         return Ok(());
     }
@@ -68,8 +68,9 @@ fn add_yaml_files(
     Ok(())
 }
 
-/// Removes the files from which a scenario reads apps or jobs. Any other file that is not a
-/// scenario stays, so that a typo cannot take a scenario out of the run.
+/// Removes from `files` the app and job definitions that a scenario refers to. Any other file that
+/// does not parse as a scenario stays in the list and is reported as invalid, so that a typo cannot
+/// silently exclude a scenario.
 fn remove_definitions(files: &mut Vec<PathBuf>) {
     let mut definitions = BTreeSet::new();
     let mut scenarios = BTreeSet::new();

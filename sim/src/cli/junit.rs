@@ -59,10 +59,11 @@ impl Case {
 pub(super) struct Report(PathBuf);
 
 impl Report {
-    /// Empties the file, so that a run that is killed leaves no results of an earlier one.
+    /// Truncates the file, so that stale results of an earlier run do not remain if this run is
+    /// killed.
     ///
     /// # Errors
-    /// If the file cannot be written, or seems to be an input.
+    /// If the file cannot be written, or looks like an input file.
     pub(super) fn create(path: &Path, scenarios: &[PathBuf]) -> Result<Report, String> {
         // Catch `run --junit a.yaml b.yaml`, where the user forgot the report's file name.
         if let Ok(existing) = path.canonicalize() {
@@ -90,7 +91,8 @@ impl Report {
     }
 }
 
-/// XML cannot represent most control characters, not even as references.
+/// Escapes text for XML. Control characters are replaced, because XML cannot represent most of
+/// them, not even as character references.
 fn escape(text: &str) -> String {
     let is_forbidden = |c: char| c.is_control() && c != '\n' || c == '\u{fffe}' || c == '\u{ffff}';
     tepui_render::escape(&text.replace(is_forbidden, "\u{fffd}"))

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tepui_core::wire;
 use tepui_render::{say, say_part};
 
-/// A run with more events than this takes noticeable time to explain, so the user is told.
+/// Explaining a run with more events than this takes noticeable time, so a notice is printed first.
 const LONG_RUN: u64 = 1_000_000;
 
 /// Why a single run could not be executed or shown.
@@ -41,7 +41,8 @@ pub enum RunError {
     },
 }
 
-/// Runs one seed, and prints the output that the flags request. A run with a pacer is not repeated.
+/// Runs one seed, and prints the output that the flags request. A run with a pacer involves an
+/// external process, so it is never repeated.
 ///
 /// # Errors
 /// If a filter is invalid, or the HTML report cannot be written.
@@ -114,7 +115,8 @@ fn run(
         print::outcome(&outcome);
     }
     add_story(plan, &outcome, show, &filter, tracer.as_ref())?;
-    // Users may create apps during a run, so a name cannot be checked before it.
+    // Warn about unknown `--app` names only now. Simulated users may create apps during the run, so
+    // the names cannot be validated in advance.
     for app in timeline.unnamed_apps() {
         let app = tepui_render::plain(app);
         eprintln!("--app: no line of the timeline names '{app}'. Is it spelled right?");

@@ -1,4 +1,4 @@
-//! Prints results as text for people.
+//! Prints results as human-readable text.
 
 use crate::observe::Timeline;
 use crate::run::{Outcome, Verdict};

@@ -119,7 +119,8 @@ fn run_plan(
     Ok(result)
 }
 
-/// Lists the failed scenarios of a directory, whose output may be far above.
+/// Lists the failed scenarios after a directory was run, because their own output may have scrolled
+/// far up.
 fn print_totals(cases: &[Case]) {
     say!("");
     let mut passed = 0;
@@ -230,7 +231,8 @@ fn run_many(
             scope.spawn(move || {
                 while !stop.load(Ordering::Relaxed) && !interrupted.load(Ordering::Relaxed) {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
-                    // After the largest seed, the counter wraps.
+                    // Check both bounds, because the counter wraps around after the largest
+                    // possible seed.
                     if !seeds.contains(&seed) {
                         break;
                     }

@@ -1,7 +1,8 @@
-//! Splits a range of seeds among processes, and adds up their results.
+//! Splits a range of seeds among processes, and combines their results.
 //!
-//! A shard ends its output with one line for each scenario, which `merge` finds among the others.
-//! So the results need no shared directory: every batch system keeps the output of a job.
+//! A shard ends its output with one result line for each scenario, and `merge` picks these lines
+//! out of the output. So the shards need no shared directory, because every batch system keeps the
+//! output of its jobs.
 
 use super::args::{MergeArguments, exit_code};
 use super::seeds::run_quietly;
@@ -152,7 +153,8 @@ pub(super) fn merge(arguments: &MergeArguments) -> Result<u8, String> {
     }
     let verdicts = all.values().map(|parts| add_up(parts, arguments.verbose));
     let mut worst = verdicts.max().unwrap_or(Verdict::Passed);
-    // A batch system's time limit may have stopped all shards in the same scenario.
+    // Detect a scenario for which no shard has printed a result. That happens if a batch system's
+    // time limit stops all shards while they run the same scenario.
     for ((_, first, last), parts) in &all {
         let mut later = parts.values().filter_map(|part| part.next.as_ref());
         if let Some(file) = later.find(|file| !all.contains_key(&((*file).clone(), *first, *last)))
@@ -173,7 +175,8 @@ fn read(input: &mut dyn BufRead, all: &mut Parts) -> Result<(), String> {
             return Ok(());
         }
         let line = String::from_utf8_lossy(&bytes);
-        // Batch systems may put a time or the number of a task before each line.
+        // Search for the marker anywhere in the line, because batch systems may prefix each line
+        // with a timestamp or a task number.
         if let Some((_, json)) = line.split_once(MARK) {
             let damaged = |why: &dyn ToString| {
                 format!(
@@ -209,7 +212,8 @@ fn add(part: Part, all: &mut Parts) -> Result<(), String> {
             part.scenario
         ));
     }
-    // A shard that was restarted counts once, with the attempt that got furthest.
+    // If a shard was restarted and has several results, use only the attempt that ran the most
+    // seeds.
     let earlier = parts.get(&part.shard.number);
     if earlier.is_none_or(|earlier| earlier.summary.runs < part.summary.runs) {
         parts.insert(part.shard.number, part);
@@ -217,7 +221,8 @@ fn add(part: Part, all: &mut Parts) -> Result<(), String> {
     Ok(())
 }
 
-/// Prints the sum of one scenario's parts. It passes only if all seeds ran.
+/// Prints the combined results of all shards for one scenario. The scenario passes only if all its
+/// seeds were run.
 fn add_up(parts: &BTreeMap<u32, Part>, verbose: bool) -> Verdict {
     let first = parts.values().next().expect("each scenario has a part");
     let mut sum = Summary::default();

@@ -179,7 +179,7 @@ fn add_to(sums: &mut BTreeMap<String, u64>, name: &str, count: u64) {
     }
 }
 
-/// The counters without zeros, in descending order.
+/// The nonzero counters, in descending order.
 fn ranked(counts: &BTreeMap<String, u64>) -> Vec<(&str, u64)> {
     let counts = counts.iter().map(|(name, count)| (name.as_str(), *count));
     let mut ranked: Vec<_> = counts.filter(|(_, count)| *count > 0).collect();

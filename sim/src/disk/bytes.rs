@@ -15,8 +15,8 @@ const FILE: u64 = 1;
 pub struct Read<W> {
     /// The readable records.
     pub writes: Vec<W>,
-    /// Where records are missing because they are unreadable: indices of the records in `writes`
-    /// that follow them.
+    /// The places where unreadable records are missing. Each entry is the index in `writes` of the
+    /// first record after a gap.
     pub gaps: Vec<usize>,
     /// The damage at the end of the journal, if the last record is unreadable.
     pub damage: Option<Damage>,
@@ -40,7 +40,7 @@ fn file_of<'a, W: Record + 'a>(writes: impl Iterator<Item = &'a W>, gaps: &[usiz
 }
 
 fn read<W: Record>(bytes: &[u8]) -> Read<W> {
-    // Journal files are filled with zeros in advance.
+    // Append zeros, because real journal files are preallocated with zeros.
     let mut padded = bytes.to_vec();
     padded.resize((bytes.len() / SECTOR_BYTES + 2) * SECTOR_BYTES, 0);
     let scan = journal::scan(&padded, FILE);
@@ -81,8 +81,8 @@ pub fn check_round_trip<W: Record>(writes: &[W], gaps: &[usize]) {
     assert_eq!(read.damage, None, "an intact journal is not damaged");
 }
 
-/// Asserts that a restart drops a last record that was written only in part, and drops nothing
-/// else. The power failed during the write, so some sectors of the record never reached the disk.
+/// Asserts that a restart drops a torn last record, and nothing else. A record is torn if the power
+/// fails during its write, so that some of its sectors never reach the disk.
 pub fn check_torn<W: Record>(writes: &[W], gaps: &[usize], last: &W, rng: &mut Rng) {
     let whole = file_of(writes.iter(), gaps);
     let mut bytes = file_of(writes.iter().chain([last]), gaps);
@@ -90,8 +90,8 @@ pub fn check_torn<W: Record>(writes: &[W], gaps: &[usize], last: &W, rng: &mut R
     let sectors = bytes.len().div_ceil(SECTOR_BYTES);
     let lost = first_sector as u64 + rng.below((sectors - first_sector) as u64);
     for sector in first_sector as u64..sectors as u64 {
-        // At least one sector keeps its old content: zeros, and in the first sector the end of the
-        // earlier records.
+        // At least one sector keeps its old content. That content is zeros, except that the first
+        // sector may also hold the end of the earlier records.
         if sector == lost || rng.chance(1, 2) {
             let start = (sector as usize * SECTOR_BYTES).max(whole.len());
             let end = ((sector as usize + 1) * SECTOR_BYTES).min(bytes.len());

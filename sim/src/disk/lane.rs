@@ -9,7 +9,7 @@ use tepui_core::durable::WriteSequence;
 #[derive(Debug)]
 pub struct Lane<W> {
     writes: VecDeque<(WriteSequence, W)>,
-    /// How many of the first writes the running sync makes durable; 0 if no sync runs.
+    /// How many writes at the front of the queue the running sync covers; 0 if no sync is running.
     syncing: usize,
 }
 

@@ -1,5 +1,5 @@
-//! Makes single journal records unreadable, without losing a vote. Each lost value is still intact
-//! on another disk.
+//! Makes individual journal records unreadable. The records are chosen so that no vote is lost, and
+//! each lost value is still intact on another disk.
 
 use super::Storage;
 use std::ops::RangeInclusive;
@@ -9,7 +9,7 @@ use tepui_core::rng::Rng;
 /// How many random records are tried. If none of them is suitable, the disk stays intact.
 const DRAWS: usize = 16;
 
-/// The learned and accepted log positions, according to one record.
+/// The highest learned position and the highest accepted position that one record mentions.
 #[derive(Clone, Copy, Debug, Default)]
 struct Reach {
     learned: Position,
@@ -45,9 +45,10 @@ fn reach(write: &Write) -> Reach {
 }
 
 impl Storage<Write> {
-    /// Makes one random record unreadable. Never chooses a record with a vote that is still needed,
-    /// nor a value at the positions in `spared`, because other disks have lost these values.
-    /// Returns the positions whose values may be lost, or `None` if no suitable record was found.
+    /// Makes one random record unreadable. Never chooses a record with a vote that is still needed.
+    /// Also never chooses a value at one of the positions in `spared`, because other disks have
+    /// already lost these values. Returns the positions whose values may be lost, or `None` if no
+    /// suitable record was found.
     pub fn rot_value(
         &mut self,
         spared: &[RangeInclusive<Position>],

@@ -88,7 +88,7 @@ impl Disk {
     }
 
     /// Called when the process has died. Writes that were not durable yet may be lost. For a
-    /// master, `see` is called with each of these writes that had reached the disk.
+    /// master, `see` is called with each of the pending writes that survive.
     pub fn crash(&mut self, rng: &mut Rng, see: impl FnMut(&log::Write)) {
         match self {
             Disk::Master(storage) => storage.crash(rng, see),

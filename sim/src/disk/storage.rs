@@ -10,7 +10,7 @@ use tepui_core::{agent, log, scheduler};
 
 /// A record in the journal of a master, an agent or a framework.
 pub trait Record: Clone + Debug + PartialEq + Serialize + DeserializeOwned {
-    /// Whether all earlier records in its lane may be deleted.
+    /// Whether this record supersedes all earlier records in its lane, so that they may be deleted.
     fn replaces_all_before(&self) -> bool;
 }
 
@@ -40,8 +40,8 @@ const LANES: usize = 2;
 const BYTES_ONE_IN: u64 = 16;
 const BYTES_RECORDS_MAX: usize = 4_096;
 
-/// One in this many crashes that lose a write also checks that a restart ignores this write if only
-/// a part of it was written.
+/// If a crash loses a write, then with a probability of one in this number, the simulator also
+/// checks that a restart would ignore a partly written (torn) copy of that write.
 const TORN_ONE_IN: u64 = 4;
 
 /// One disk: the durable records, and the writes that are not durable yet.
@@ -49,8 +49,8 @@ const TORN_ONE_IN: u64 = 4;
 pub struct Storage<W> {
     lanes: [Lane<W>; LANES],
     durable: [Vec<W>; LANES],
-    /// Where records of the journal are missing because they are unreadable: indices of the records
-    /// that follow them.
+    /// The places where unreadable records are missing from the journal. Each entry is the index of
+    /// the first record after a gap.
     gaps: Vec<usize>,
     damage: Option<log::Damage>,
     /// How many journal records have become durable, not counting records that were lost later.
@@ -127,8 +127,8 @@ impl<W: Record> Storage<W> {
         self.lanes[lane as usize].under_way()
     }
 
-    /// Simulates a crash. A random number of the writes that are not durable survive, always the
-    /// oldest ones. The cases that none, all or some of them survive are all frequent.
+    /// Simulates a crash. A random number of the pending writes survive, always the oldest ones.
+    /// The distribution makes all three cases common: none, some or all of the writes survive.
     pub fn crash(&mut self, rng: &mut Rng, mut see: impl FnMut(&W)) {
         for lane in 0..LANES {
             let unsynced = self.lanes[lane].unsynced();
@@ -198,8 +198,9 @@ impl<W: Record> Storage<W> {
         self.gaps = vec![index];
     }
 
-    /// Cuts the journal off at a random record. Returns `false` if no record that the mark covers
-    /// would be lost. If `marked` is set, the mark survives and shows the loss.
+    /// Truncates the journal at a random record. Returns `false` if that would lose no record that
+    /// the journal's mark covers. If `marked` is set, the mark survives, so that a restart can
+    /// detect the loss.
     pub fn cut(&mut self, marked: bool, rng: &mut Rng) -> bool {
         let all = self.durable[0].len();
         // Records that the mark does not cover were never reported as durable, so losing only them
@@ -227,8 +228,9 @@ impl<W: Record> Storage<W> {
         });
     }
 
-    /// Replaces the durable data by the saved copy. Returns `false` if no record that the mark
-    /// covers would be lost. If `marked` is set, the mark survives and shows the loss.
+    /// Replaces the durable data with the saved copy. Returns `false` if that would lose no record
+    /// that the journal's mark covers. If `marked` is set, the mark survives, so that a restart can
+    /// detect the loss.
     pub fn restore(&mut self, marked: bool) -> bool {
         // Records that the mark does not cover were never reported as durable, so losing only them
         // is not a fault.
@@ -253,8 +255,8 @@ impl<W: Record> Storage<W> {
         }
     }
 
-    /// Called at a restart, which treats all records on the disk as durable. So the mark is
-    /// updated, unless the end of the journal is damaged or lost.
+    /// Called at a restart. A restarted process treats all records on the disk as durable, so the
+    /// mark is updated to cover them, unless the end of the journal is damaged or lost.
     pub fn open(&mut self) {
         if self.damage().is_none() {
             self.marked = self.reached;
@@ -272,8 +274,8 @@ impl<W: Record> Storage<W> {
         self.damage.clone().or(older)
     }
 
-    /// Where records of the journal are missing because they are unreadable: indices of the records
-    /// that follow them.
+    /// The places where unreadable records are missing from the journal. Each entry is the index of
+    /// the first record after a gap.
     #[must_use]
     pub fn gaps(&self) -> &[usize] {
         &self.gaps

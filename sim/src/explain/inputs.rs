@@ -40,7 +40,8 @@ impl World {
         self.observer.timeline.tracer.with(|trace| {
             let mut parent = trace.story.origin();
             match delivery {
-                // The entry in the queue may have been made for an earlier deadline.
+                // Use the event that set the node's current deadline. The tick's queue entry is not
+                // a reliable cause, because it may have been created for an earlier deadline.
                 Delivery::Tick => parent = trace.timers.get(&node).and_then(|timer| timer.1),
                 Delivery::Append { .. } => parent = None,
                 Delivery::Disconnected { peer: name } => peer = trace.peers.remove(&(node, *name)),
@@ -86,7 +87,8 @@ impl World {
             let (known, set_by) = trace.timers.entry(index).or_default();
             let deadline = machine.deadline();
             if deadline != *known {
-                // A later deadline belongs to a timer that an earlier event set.
+                // If the deadline has moved to a later time, it now belongs to a timer that some
+                // earlier event set, so the current event is not its cause.
                 let is_new = !trace.story.is_timer() && (known.is_none() || deadline < *known);
                 *known = deadline;
                 *set_by = if is_new { current } else { None };

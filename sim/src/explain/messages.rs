@@ -71,7 +71,7 @@ pub(super) fn describe(delivery: &Delivery) -> (Input, Weight, String) {
     (Input::Other, weight, text)
 }
 
-/// The name of a message as in the `kind` of scripted faults, and then its details.
+/// Formats a message as its name, as used in the `kind` of scripted faults, followed by `details`.
 fn named<T: serde::Serialize>(message: &T, details: &str) -> (Input, Weight, String) {
     let mut names = kind::names(message);
     names.retain(|name| !["event", "replicated"].contains(&name.as_str()));

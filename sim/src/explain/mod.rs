@@ -17,8 +17,9 @@ use crate::world::World;
 use tepui_core::{agent, allocator, log, master, registry, scheduler};
 use tepui_explain::{Failure, Recorder, Series};
 
-/// How many events before its detection a node's violated invariant is checked after every input. A
-/// check visits all nodes of the cluster, so this budget is divided by their number.
+/// When a run is repeated to explain a violation, the invariant is checked after every input for a
+/// number of events before the violation was detected. That number is this budget divided by the
+/// number of nodes, because each check visits all nodes.
 const CHECKS_MAX: u64 = 2_000_000;
 
 /// Runs one seed as fast as possible. If the code panics, this becomes the verdict.
@@ -46,7 +47,8 @@ pub fn outcome_and_world(plan: &Plan, seed: u64) -> Result<(Outcome, World), Pan
 /// Repeats the run that had this outcome, and traces which event caused which.
 #[must_use]
 pub fn story(plan: &Plan, outcome: &Outcome) -> Story {
-    // A panic has neither a time nor an invariant to watch.
+    // A panic is not tied to a time or an invariant, so there is nothing to watch in the repeated
+    // run.
     let first = if outcome.verdict == Verdict::Crash {
         None
     } else {
@@ -119,8 +121,8 @@ fn failure(outcome: &Outcome, trace: &Trace) -> Option<Failure> {
     };
     let judged = outcome.judged.iter().find(|j| j.expectation == *name);
     let last = judged.and_then(|judged| judged.events.last());
-    // A count alone says little. The event that exceeded the bound names the tasks and nodes
-    // involved.
+    // An exceeded count alone explains little. Report the event that exceeded the bound, because it
+    // names the tasks and nodes involved.
     if name.starts_with("at_most")
         && let Some(last) = last
     {
@@ -129,7 +131,8 @@ fn failure(outcome: &Outcome, trace: &Trace) -> Option<Failure> {
     }
     // Goals and lower bounds fail at the end of a run, so the last event is not their cause.
     let has_event = last.is_some() || judged.is_none();
-    // Other gauges may fall at the same moment, in later events.
+    // Look up the event by the gauge's name, because other gauges may fall in later events at the
+    // same moment.
     let gauge = name
         .strip_prefix("serving: ")
         .map(|demand| format!("serving {demand}"));

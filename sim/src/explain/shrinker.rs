@@ -54,7 +54,8 @@ impl Runner for Candidates<'_> {
         let is_bug = outcome.verdict == Verdict::Crash || known_invariants().contains(&&**name);
         let obstacles = outcome.why.iter().map(|why| why.code);
         let obstacles = Vec::from_iter(obstacles).join(" ");
-        // A count may be exceeded by events of different kinds.
+        // Include the last counted event in the cause, because the same count can be exceeded by
+        // different kinds of events.
         let judged = outcome.judged.iter().find(|j| j.expectation == *name);
         let event = judged
             .and_then(|judged| judged.events.last()?.text.split_once(": "))

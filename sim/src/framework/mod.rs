@@ -26,8 +26,8 @@ use tepui_core::time::{Now, Time};
 /// The finished tasks of a framework, including those that finished before its scheduler restarted.
 #[derive(Clone, Debug, Default)]
 pub struct Finished<'a> {
-    /// The tasks for which the scheduler has received FINISHED. Use these to check an order, such
-    /// as "no second stage before the first".
+    /// The tasks for which the scheduler has received FINISHED. Use these to check ordering
+    /// constraints, such as "the second stage never starts before the first has finished".
     pub told: Vec<&'a TaskId>,
     /// The tasks for which the scheduler has also acknowledged FINISHED. It persists that state
     /// before acknowledging it, so repeating the work of such a task means that the scheduler has
@@ -37,8 +37,9 @@ pub struct Finished<'a> {
 
 /// A scheduler's logic that scenarios can run.
 pub trait Simulated: Logic + fmt::Debug {
-    /// What the framework still has to do, such as `3 of 10 jobs are not done`. `None` when nothing
-    /// is left. At the end of a run, when all faults are healed, each framework must reach this.
+    /// What the framework still has to do, such as `3 of 10 jobs are not done`, or `None` when
+    /// nothing is left. A run passes only if every framework returns `None` after all faults are
+    /// healed.
     fn missing(&self) -> Option<String>;
 
     /// Checks which tasks of the framework run at the same time. Called whenever a process starts,
@@ -51,9 +52,9 @@ pub trait Simulated: Logic + fmt::Debug {
         Ok(())
     }
 
-    /// Checks a starting task against the tasks that finished earlier. The scheduler may be dead at
-    /// this moment, so the function has neither its state nor its settings: the task ids must
-    /// contain everything that it needs.
+    /// Checks a starting task against the tasks that finished earlier. The scheduler's process may
+    /// be dead at this moment, so this function has no access to its state or settings. The task
+    /// ids must contain everything that the check needs.
     ///
     /// # Errors
     /// Describes the violated invariant, such as `the backup of a database is made again`.
@@ -72,7 +73,7 @@ pub struct CustomChecks {
     pub started: fn(&TaskId, &Finished<'_>) -> Result<(), String>,
 }
 
-/// A scheduler's process, with any logic.
+/// A scheduler's process, with the type of its logic erased.
 pub trait Framework: fmt::Debug {
     /// The scheduler's driver.
     fn driver(&self) -> &SchedulerDriver;

@@ -1,6 +1,6 @@
 //! A scheduler that reserves resources, and creates, resizes and destroys volumes, in a random
-//! order and up to a configured number of operations. It is a load for simulations, and an example
-//! of how to use operations with feedback.
+//! order and up to a configured number of operations. It generates load for simulations, and is an
+//! example of how to use operation feedback.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -78,7 +78,7 @@ fn invalid(field: &'static str, why: &str) -> ConfigError {
 /// One change of the state, as stored on disk.
 #[derive(Debug, Serialize, Deserialize)]
 enum Record {
-    /// The scheduler is about to request the operations with these numbers from this agent.
+    /// The scheduler is about to send the operations with these numbers to this agent.
     Requested {
         first: u64,
         last: u64,
@@ -257,8 +257,8 @@ impl Reserver {
             return Vec::new();
         }
         let mut volume = scalar(space.kind.clone(), milli);
-        // The part with `serial` is different for each volume that is created, so this id was never
-        // used before.
+        // The id contains `serial`, which differs for each created volume, so the id was never used
+        // before.
         let id = format!("volume-{}-{}", self.serial + 1, self.rng.below(1 << 32));
         volume.kind.disk = Some(Disk {
             volume: Some(Volume::new(&id, "data")),

@@ -14,7 +14,8 @@ use tepui_core::scheduler::RecoverError;
 type Build = Arc<dyn Fn(Start<'_>) -> Result<Box<dyn Framework>, RecoverError> + Send + Sync>;
 type Configure<T> = Arc<dyn Fn(&Settings) -> Result<T, BadSetting> + Send + Sync>;
 
-/// Reads the definitions of a workload and of its steps. Their files are relative to the directory.
+/// A function that reads the definitions of a workload and of its steps. File paths in the scenario
+/// are relative to the `Path` argument.
 pub type Reader<T> = fn(&Scenario, &T, &Path) -> Result<ReplicatedLogic, BadSetting>;
 
 /// Reads the `cluster.copy` of a scenario that has one.
@@ -140,7 +141,8 @@ impl Schedulers {
         self
     }
 
-    /// Sets the shell command that runs scenarios with these schedulers, for reports of failures.
+    /// Sets the shell command that runs scenarios with these schedulers. Failure reports use it to
+    /// show how to reproduce a run.
     #[must_use]
     pub const fn run_by(mut self, command: &'static str) -> Schedulers {
         self.command = Some(command);

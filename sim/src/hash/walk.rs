@@ -10,7 +10,7 @@ pub(crate) trait Visitor {
     fn word(&mut self, _: u64) {}
     /// A string or bytes.
     fn bytes(&mut self, _: &[u8]) {}
-    /// Returns whether the content of the `Option` is visited.
+    /// Called for an `Option`. Returns whether its content should be visited.
     fn option(&mut self, is_some: bool) -> bool;
     /// The start of a sequence or a map.
     fn list(&mut self, length: Option<usize>) -> Step;

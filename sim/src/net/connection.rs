@@ -16,15 +16,15 @@ pub struct ConnectionKey {
 }
 
 impl ConnectionKey {
-    /// The name that the accepting node uses for the connection. Within a run, names are never used
-    /// again, and later connections have greater names, like the numbers that a real driver
-    /// assigns.
+    /// The `Peer` id by which the accepting node refers to the connection. Within a run, these ids
+    /// are never reused, and later connections have greater ids, like the numbers that a real
+    /// driver assigns.
     #[must_use]
     pub fn inbound(self) -> Peer {
         Peer::Inbound((u64::from(self.generation) << 32) | u64::from(self.slot))
     }
 
-    /// The key behind a name made by [`Self::inbound`].
+    /// Converts an id from [`Self::inbound`] back to the connection's key.
     #[must_use]
     pub fn of_inbound(name: u64) -> ConnectionKey {
         ConnectionKey {
@@ -59,7 +59,7 @@ impl Side {
 pub struct End {
     /// The node on this side.
     pub node: NodeIndex,
-    /// The name that this node uses for the connection.
+    /// The id by which this node refers to the connection.
     pub peer: Peer,
     /// Whether this node still treats the connection as open.
     pub open: bool,
@@ -72,8 +72,9 @@ pub struct Lane {
     pub last_arrival: SimTime,
     /// Keys of the messages that a partition holds back until it heals, in order.
     pub held: VecDeque<u32>,
-    /// How often messages were held back. A timeout belongs to one of these stalls, and must not
-    /// break the connection during a later one.
+    /// A counter of the stalls, which are the periods in which messages were held back. Each
+    /// timeout carries the counter's value, so that it cannot break the connection during a later
+    /// stall.
     pub stall: u16,
 }
 
@@ -90,13 +91,13 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// A side's end.
+    /// The state of one side of the connection.
     #[must_use]
     pub fn end(&self, side: Side) -> &End {
         &self.ends[side as usize]
     }
 
-    /// The messages in flight from that side.
+    /// The messages in flight from the side `from`.
     pub fn lane(&mut self, from: Side) -> &mut Lane {
         &mut self.lanes[from as usize]
     }
@@ -188,7 +189,7 @@ impl Connections {
         self.stalled.insert(key);
     }
 
-    /// Returns the connections that hold messages back, and forgets them. The caller retries them.
+    /// Takes the set of connections that hold messages back. The caller retries them.
     pub fn take_stalled(&mut self) -> BTreeSet<ConnectionKey> {
         std::mem::take(&mut self.stalled)
     }

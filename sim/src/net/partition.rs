@@ -1,6 +1,6 @@
-//! Stores which nodes cannot reach which. A cut drops messages in one direction. Each cut uses one
-//! bit in two words per node, so that a single `and` decides for a message, however large the
-//! cluster is.
+//! Stores which nodes cannot reach which. A cut drops messages in one direction. Each node has two
+//! bit masks, as a sender and as a receiver, with one bit per cut. So a single bitwise AND decides
+//! whether a message is dropped, however large the cluster is.
 
 use crate::node::NodeIndex;
 use crate::observe::Tracer;
@@ -15,8 +15,8 @@ pub struct Cut(u32);
 /// All cuts that exist now.
 #[derive(Debug, Default)]
 pub struct Partitions {
-    /// One word for each node. Cut `c` drops messages from nodes with bit `c` set in `unheard` to
-    /// nodes with bit `c` set in `deaf`.
+    /// One bit mask for each node. Cut `c` drops messages from nodes with bit `c` set in `unheard`
+    /// to nodes with bit `c` set in `deaf`.
     unheard: Vec<u128>,
     deaf: Vec<u128>,
     used: u128,

@@ -16,9 +16,10 @@ pub enum RuleAction {
     Drop,
     /// The message arrives this much later.
     Delay(Duration),
-    /// The message waits until the rule ends. Only for datagrams: a connection breaks instead.
+    /// The message is held back until the rule ends. This works only for datagrams. On a
+    /// connection, the connection breaks instead.
     Hold,
-    /// The message arrives twice. Only for datagrams: without effect on a connection.
+    /// The message arrives twice. This works only for datagrams, and has no effect on a connection.
     Duplicate,
 }
 
@@ -27,7 +28,7 @@ pub enum RuleAction {
 pub enum NodeFilter {
     /// Only these nodes.
     Of(Vec<NodeIndex>),
-    /// All nodes from this one on. Used for executors, to include those that start later.
+    /// All nodes from this index upwards. Used for executors, to include those that start later.
     From(NodeIndex),
 }
 
@@ -105,7 +106,8 @@ impl Rules {
         key
     }
 
-    /// Returns the first rule that matches a message, and its action. Counts the message.
+    /// Returns the first rule that matches a message, and its action. The message counts towards
+    /// the rules' `skip` and `count`.
     pub fn first_match<T: Serialize + ?Sized>(
         &mut self,
         from: NodeIndex,

@@ -358,9 +358,9 @@ impl Observer {
     ) {
         let result = self.ends.on_event(registry, message);
         self.record_check(at, node, result);
-        // A leader whose clock runs much too slowly continues for a while after its successor was
-        // elected. Its offers may violate invariants, but no task can be launched with them, so
-        // they are not checked.
+        // A deposed leader whose clock runs much too slowly keeps acting for a while after its
+        // successor is elected. Its offers may violate invariants, but no task can be launched with
+        // them, so they are not checked.
         let succeeded = self.leading.is_some_and(|(leader, _)| leader != node);
         if let ToScheduler::Event(Event::Offers(offers)) = message
             && !self.operators.is_idle()

@@ -30,7 +30,7 @@ impl Gauge {
         self.points.push((at, value));
     }
 
-    /// The lowest value from this time on, and when it first held.
+    /// The lowest value since `from`, and the first time at which the gauge had that value.
     #[must_use]
     pub fn lowest_since(&self, from: SimTime) -> Option<(SimTime, u64)> {
         let after = self.points.partition_point(|(at, _)| *at <= from);
@@ -51,7 +51,7 @@ impl Observer {
                 trace.story.mark(now.0, name);
             }
         });
-        // Look it up first, so that the name is allocated only once.
+        // Try a lookup before inserting, so that the name is allocated only for a new gauge.
         match self.gauges.get_mut(name) {
             Some(gauge) => gauge.set(now, value),
             None => self.gauges.entry(name.into()).or_default().set(now, value),

@@ -198,8 +198,8 @@ impl Observer {
     }
 
     /// Called when a master of a cluster with agents emits a notice. The master has applied its log
-    /// up to `applied`. What a leader has applied is chosen, so every later leader must have
-    /// applied it, too.
+    /// up to `applied`. Entries that a leader has applied are committed, so every later leader must
+    /// have applied them too.
     pub fn on_master_log(
         &mut self,
         at: SimTime,

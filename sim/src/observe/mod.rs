@@ -44,7 +44,7 @@ pub enum Occurrence {
         /// The master.
         node: NodeIndex,
     },
-    /// Something else that happened in the cluster. Scenarios use its name.
+    /// Any other event in the cluster. Scenarios refer to it by its name.
     Cluster {
         /// The name of the event.
         name: &'static str,
@@ -72,7 +72,7 @@ pub enum Occurrence {
     Appended {
         /// The master that acknowledged the append.
         node: NodeIndex,
-        /// The value that was appended, by the token that the client chose for it.
+        /// The token that the client chose to identify the appended value.
         token: u64,
     },
 }
@@ -126,12 +126,12 @@ const fn task_occurrence(state: TaskState) -> &'static str {
     }
 }
 
-/// The counts of a run, which a scenario can bound and which reports show.
+/// The counters of a run. A scenario can set bounds for them, and reports show them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tallies {
     /// Elections won.
     pub elections: u64,
-    /// Elections that were won by another master than the election before.
+    /// Elections that were won by a master other than the previous leader.
     pub leader_changes: u64,
     /// Appends acknowledged to clients of a `log` cluster.
     pub appends: u64,
@@ -165,7 +165,8 @@ pub struct Tallies {
     pub tasks_finished: u64,
     /// Jobs that have ended and will not be retried.
     pub jobs_over: u64,
-    /// Leaders that failed or were cut off, if their successor has made an offer since.
+    /// Completed failovers: a leader failed or was cut off, and its successor has made an offer
+    /// since.
     pub failovers: u64,
     /// The longest time from a leader's failure to the first offer of its successor, in
     /// milliseconds.
@@ -212,7 +213,8 @@ pub struct Observer {
     pub custom_checks: BTreeMap<NodeIndex, CustomChecks>,
     answers: Vec<OperatorAnswer>,
     changes: Vec<(u64, ChangeState)>,
-    /// The masters after the latest change that any replica has learned; empty before the first.
+    /// The set of masters after the latest membership change that any replica has learned. Empty
+    /// before the first change.
     pub members: Vec<MasterId>,
     members_epoch: u64,
     /// The framework id of each scheduler.
@@ -224,8 +226,8 @@ pub struct Observer {
     lost: Option<(Ballot, SimTime)>,
     violations: Vec<Violation>,
     occurrences: Vec<Occurrence>,
-    /// Whether occurrences are collected, because a step of the scenario or a client waits for
-    /// them.
+    /// Whether occurrences are collected. That is only necessary if a step of the scenario or a
+    /// client waits for them.
     pub watched: bool,
     names: Vec<(String, Role)>,
     /// The nodes by name. Executors are left out, because their slots and names change.
@@ -321,7 +323,8 @@ impl Observer {
         &self.names[node.slot()].0
     }
 
-    /// The node with this name, for example the host of a machine. Executors are not found.
+    /// Finds the node with this name, such as the agent for a machine's host name. Executors cannot
+    /// be found by name.
     pub(crate) fn find(&self, name: &str) -> Option<NodeIndex> {
         self.by_name.get(name).copied()
     }

@@ -30,7 +30,7 @@ struct RoleChange {
 pub(super) struct Promises {
     asked: Option<RoleChange>,
     /// Agents that were reported as drained while the current input was handled. They are checked
-    /// after that.
+    /// once the input is complete.
     drained: Vec<AgentId>,
     /// How many processes of tasks run, by the name of their host.
     processes: BTreeMap<String, u32>,
@@ -203,8 +203,9 @@ impl Observer {
 }
 
 impl Promises {
-    /// Checks that no task runs on an agent that was reported as drained. This is not checked if
-    /// another agent on the same host is registered, because the processes may belong to that one.
+    /// Checks that no task runs on an agent that was reported as drained. The check is skipped if
+    /// another agent on the same host is registered, because the processes may belong to that other
+    /// agent.
     fn is_empty(&self, registry: &Registry, agent: &AgentId) -> Result<(), Broken> {
         let Some(admission) = registry.admitted().get(agent) else {
             return Ok(());

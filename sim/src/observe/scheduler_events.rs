@@ -91,7 +91,8 @@ impl Observer {
                 | TaskState::Unknown
                 | TaskState::Error
         );
-        // Users who test their own scheduler need to see why it acts.
+        // For a custom scheduler, also show every terminal state in the timeline, because its
+        // author needs to see why the scheduler acts.
         let rare = rare || state.is_over() && self.custom_checks.contains_key(&node);
         if self.timeline.enabled() && !self.timeline.chatty() {
             let who = &self.names[node.slot()].0;

@@ -42,11 +42,12 @@ pub struct Timeline {
     lines: Vec<Line>,
     dropped: u64,
     filter: Filter,
-    /// The apps of the filter that no line has named so far.
+    /// The apps in the filter that no line has mentioned so far.
     unnamed: Vec<String>,
-    /// The state that each scheduler received last for each task, if a line has it.
+    /// The last state that each scheduler received for each task, if the timeline shows that state.
     told: BTreeMap<(String, TaskId), TaskState>,
-    /// For each scheduler, the line that counts repeated answers, and their number.
+    /// For each scheduler, the index of the line that summarises its repeated reconciliation
+    /// responses, and their count.
     folded: BTreeMap<String, (usize, u64)>,
     pub(crate) tracer: Tracer,
 }
@@ -83,12 +84,14 @@ impl Timeline {
         self.filter = filter;
     }
 
-    /// The apps of the filter that no line has named, at any time and on any node.
+    /// The apps in the filter that no line has mentioned, even among the lines that the time and
+    /// node filters hide.
     pub(crate) fn unnamed_apps(&self) -> &[String] {
         &self.unnamed
     }
 
-    /// Lets a filter for a node also select the lines that have its id.
+    /// Registers the id of a node, so that a filter for the node's name also selects lines that
+    /// mention only its id.
     pub(super) fn alias(&mut self, name: &str, id: &str) {
         if self.filter.nodes.iter().any(|node| node == name) {
             self.filter.nodes.push(id.to_owned());

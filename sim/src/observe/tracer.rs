@@ -24,15 +24,15 @@ pub(crate) struct Trace {
     pub story: Recorder,
     /// The node at the other end of each connection on which a message has arrived.
     pub peers: BTreeMap<(NodeIndex, Peer), NodeIndex>,
-    /// The next deadline of each node, and the event that set it, if that is certain.
+    /// The next deadline of each node, and the event that set the deadline, if that event is known.
     pub timers: BTreeMap<NodeIndex, (Option<Time>, Option<usize>)>,
     /// The event that created each message rule.
     pub rules: BTreeMap<RuleKey, usize>,
     /// The launch time of each task that has not started yet.
     pub launches: BTreeMap<TaskId, SimTime>,
     /// The node and the invariant that an earlier run found violated, and the event count from
-    /// which it is checked after every input. The normal checks are less frequent, and would detect
-    /// it too late.
+    /// which that invariant is checked after every input. The normal checks are less frequent, and
+    /// would detect the violation too late.
     pub suspect: Option<(String, String, u64)>,
     /// The event that first violated the suspect invariant, with its time and the violation's
     /// message.
@@ -42,13 +42,14 @@ pub(crate) struct Trace {
 }
 
 impl Observer {
-    /// Reports that a fault of a process begins or ends.
+    /// Tells the tracer that a process enters or leaves a fault state, such as paused.
     pub(crate) fn trace_state(&self, node: NodeIndex, state: State, holds: bool) {
         let tracer = &self.timeline.tracer;
         tracer.with(|trace| trace.story.set(state, node.slot(), holds));
     }
 
-    /// Reports that a node has a new process, whose first timer is caused by the current event.
+    /// Tells the tracer that a node has a new process. The current event counts as the cause of
+    /// that process's first timer.
     pub(super) fn trace_node(&self, node: NodeIndex) {
         let (name, role) = &self.names[node.slot()];
         self.timeline.tracer.with(|trace| {
@@ -57,8 +58,8 @@ impl Observer {
         });
     }
 
-    /// Adds a line to the timeline if it is `loud` or all lines are kept. A tracer receives every
-    /// line.
+    /// Adds a line to the timeline if it is `loud`, or if the timeline keeps all lines. The tracer
+    /// receives the line in any case.
     pub(super) fn report(
         &mut self,
         at: SimTime,

@@ -80,7 +80,7 @@ impl Observer {
         text: impl FnOnce() -> String,
     ) {
         if !self.witnesses.is_idle() && self.witnesses.wanted.contains(count) {
-            // The name of an executor is that of its agent, and then its container.
+            // An executor is named `AGENT/CONTAINER`, so the first part of the name is its host.
             let host = self.name(node).split('/').next().unwrap_or_default();
             let text = format!("{host}: {}", text());
             (self.timeline.tracer).with(|trace| trace.story.mark(at.0, &text));

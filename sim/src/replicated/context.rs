@@ -108,9 +108,9 @@ impl<'a, L: Replicated> Context<'a, L> {
         Some(self.world.node(node).clock.read(self.world.now).wall)
     }
 
-    /// The host names of the agents that the scheduler could use now. They are registered with the
-    /// leading master, which reaches them, a majority of the masters, and at least one instance.
-    /// This does not depend on the state of any instance.
+    /// The host names of the agents that the scheduler could use now. These agents are registered
+    /// with the leading master, and that master can reach them, a majority of the masters, and at
+    /// least one scheduler instance. The result does not depend on the state of any instance.
     #[must_use]
     pub fn usable_agents(&self) -> BTreeMap<&'a AgentId, &'a str> {
         let world = self.world;
@@ -137,9 +137,10 @@ impl<'a, L: Replicated> Context<'a, L> {
         world.indices().filter_map(usable).collect()
     }
 
-    /// The host names of the agents that a scheduler without any delays could use now. One master
-    /// reaches them, a majority of the masters, and an instance. Unlike [`Self::usable_agents`],
-    /// this depends only on the faults, and not on elections or registrations.
+    /// The host names of the agents that the scheduler could use now if elections and registrations
+    /// took no time. That is the case if some master can reach the agent, a majority of the
+    /// masters, and a scheduler instance. Unlike [`Self::usable_agents`], the result depends only
+    /// on the faults.
     #[must_use]
     pub fn connected_agents(&self) -> Vec<&'a str> {
         let world = self.world;
@@ -170,8 +171,8 @@ impl<'a, L: Replicated> Context<'a, L> {
         self.group.is_healed()
     }
 
-    /// The logic of the instance with the latest term, if that instance still leads. It may show
-    /// writes that will never be stored.
+    /// The logic of the instance with the latest term, if that instance still leads. Its state may
+    /// include writes that will never be stored.
     #[must_use]
     pub fn leader(&self) -> Option<&'a L> {
         let (_, instance) = self.group.leader(self.world)?;
@@ -190,14 +191,14 @@ impl<'a, L: Replicated> Context<'a, L> {
         self.group.leader(self.world)?.1.driver().framework_id()
     }
 
-    /// Whether everything that [`Self::leader`] shows is stored.
+    /// Whether all writes of [`Self::leader`] are stored.
     #[must_use]
     pub fn is_stored(&self) -> bool {
         let leader = self.group.leader(self.world);
         leader.is_some_and(|(_, instance)| instance.is_stored())
     }
 
-    /// Whether [`Self::leader`] is subscribed, as far as it has noticed, and is not paused.
+    /// Whether [`Self::leader`] considers itself subscribed, and is not paused.
     #[must_use]
     pub fn is_subscribed(&self) -> bool {
         let leader = self.group.leader(self.world);
@@ -238,8 +239,8 @@ impl<'a, L: Replicated> Context<'a, L> {
         self.submit(None, request)
     }
 
-    /// As [`Self::request`], but only to the leader of `term`. Use this for the result of work that
-    /// an output of that term has started.
+    /// Like [`Self::request`], but sends only to the leader of `term`. Use this to return the
+    /// result of work that this leader requested through an output.
     pub fn request_in(&mut self, term: u64, request: L::Request) -> u64 {
         self.submit(Some(term), request)
     }

@@ -23,14 +23,16 @@ pub(crate) enum Due {
 pub struct Group {
     name: String,
     nodes: Vec<NodeIndex>,
-    /// `None` while the users are being informed, because they borrow the world then.
+    /// The simulated users. They are taken out, leaving `None`, while one of their callbacks runs,
+    /// because the callback borrows the world.
     users: Option<Box<dyn AnyUsers>>,
     /// The latest term in which an instance was elected, and that instance.
     latest: Option<(u64, NodeIndex)>,
     frameworks: BTreeSet<FrameworkId>,
     processes: BTreeMap<TaskId, Process>,
     next_request: u64,
-    /// Unanswered requests: the instance, and the request until the instance receives it.
+    /// The unanswered requests by id. Each entry has the instance that the request was sent to, and
+    /// holds the request itself until that instance receives it.
     open: BTreeMap<u64, (NodeIndex, Option<Erased>)>,
     /// Pending notifications, ordered by time and then by insertion.
     due: BTreeMap<(SimTime, u64), Due>,

@@ -11,10 +11,10 @@ use tepui_core::scheduler::SchedulerDriver;
 use tepui_core::scheduler::replicated::{Config, Effect, Input, Replicated, ReplicatedNode};
 use tepui_core::time::{Now, Time};
 
-/// A request, an answer or an output of any logic.
+/// A type-erased request, answer or output of a scheduler logic.
 pub(crate) type Erased = Box<dyn Any>;
 
-/// An effect of an instance with any logic.
+/// An effect of an instance whose logic is type-erased.
 pub(crate) type InstanceEffect = Effect<Erased, Erased>;
 
 /// Everything that an instance is started with, besides its logic.
@@ -30,7 +30,7 @@ pub struct InstanceSpec {
     pub masters: Vec<String>,
 }
 
-/// A [`ReplicatedNode`] with any logic. The methods are those of the node.
+/// A type-erased [`ReplicatedNode`]. The methods forward to the node.
 pub trait Instance: fmt::Debug {
     /// The instance's driver.
     fn driver(&self) -> &SchedulerDriver;
@@ -56,7 +56,7 @@ pub trait Instance: fmt::Debug {
     /// The time at which the instance next needs a tick.
     fn deadline(&self) -> Option<Time>;
 
-    /// Handles one input. A request must have the logic's type of requests.
+    /// Handles one input. If the input is a request, it must have the logic's request type.
     fn handle(&mut self, now: Now, input: Input<Erased>) -> Vec<InstanceEffect>;
 }
 

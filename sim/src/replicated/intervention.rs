@@ -15,7 +15,7 @@ pub enum Intervention {
     MovesEnded {
         /// The evacuation's id.
         id: u64,
-        /// Whether all tasks have moved, so that the drain follows.
+        /// Whether all tasks have moved. Only then are the agents drained.
         is_complete: bool,
     },
     /// Schedules maintenance for the host, and starts it.

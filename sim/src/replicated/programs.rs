@@ -18,8 +18,8 @@ use tepui_core::time::Now;
 pub struct Program {
     /// When the process exits on its own, and its exit status.
     pub exit: Option<(Duration, i32)>,
-    /// The period in which the process passes checks. Before it, checks fail immediately. After it,
-    /// they time out.
+    /// The period in which the process passes checks. Before this period, checks fail immediately.
+    /// After it, they time out.
     pub healthy: Range<Duration>,
     /// The time from SIGTERM until the process exits.
     pub stops_after: Duration,
@@ -29,7 +29,7 @@ pub struct Program {
     pub check_timeout: Duration,
 }
 
-/// Something that the run reports to the users.
+/// A notification from the run to the simulated users.
 #[derive(Clone, Copy, Debug)]
 pub enum Cue<'a> {
     /// The step with this index in [`Scenario::steps`](crate::scenario::Scenario::steps) is due.
@@ -46,7 +46,7 @@ pub enum Cue<'a> {
     FailChecks(&'a str, Duration),
 }
 
-/// The moves of one `tepui drain --start-first`.
+/// The task moves that one `tepui drain --start-first` requests.
 #[derive(Clone, Debug)]
 pub struct Evacuation {
     /// Identifies the evacuation in [`Intervention::MovesEnded`](super::Intervention::MovesEnded).
@@ -96,7 +96,7 @@ impl<'a, L: Replicated> Context<'a, L> {
         self.actions.push(Action::Gauge(name, value as u64));
     }
 
-    /// Reports one of the occurrences that steps can wait for.
+    /// Reports an event that scenario steps can wait for with `when`.
     #[doc(hidden)]
     pub fn occur(&mut self, name: &'static str) {
         self.actions.push(Action::Occur(name));
@@ -144,7 +144,7 @@ impl<'a, L: Replicated> Context<'a, L> {
         }
     }
 
-    /// How often the process of a node was started.
+    /// How many times the process of a node was started.
     #[doc(hidden)]
     #[must_use]
     pub fn starts_of(&self, node: NodeIndex) -> u64 {

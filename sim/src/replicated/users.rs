@@ -20,8 +20,9 @@ pub type AnswerOf<U> = <<U as Users>::Logic as Replicated>::Answer;
 /// The outputs of the logic that `U` uses.
 pub type OutputOf<U> = <<U as Users>::Logic as Replicated>::Output;
 
-/// Sends requests to a replicated scheduler, and checks its invariants against what really happens.
-/// One value lives for a whole run, and no fault affects it.
+/// Simulated users: they send requests to a replicated scheduler, and check its invariants against
+/// what really happens in the cluster. A single value of this type exists for the whole run, and no
+/// fault affects it.
 #[expect(unused_variables, reason = "the names document the parameters")]
 pub trait Users: fmt::Debug + Sized + 'static {
     /// The scheduler's logic.
@@ -38,8 +39,8 @@ pub trait Users: fmt::Debug + Sized + 'static {
     /// Customises the `FrameworkInfo` with which the instances subscribe.
     fn describe(&self, info: &mut FrameworkInfo) {}
 
-    /// Called at the start of the run with the token 0, and then as [`Context::wake_after`]
-    /// requested.
+    /// Called at the start of the run with the token 0, and afterwards for each wake-up that
+    /// [`Context::wake_after`] has requested.
     fn on_wake(&mut self, cx: &mut Context<'_, Self::Logic>, token: u64);
 
     /// Called exactly once for each request. If an instance dies with the request, the failure is
@@ -121,7 +122,7 @@ pub(crate) enum Happening<'a> {
     Cue(Cue<'a>),
 }
 
-/// [`Users`] of any logic.
+/// Type-erased [`Users`].
 pub(crate) trait AnyUsers: fmt::Debug {
     fn start(&self, spec: &InstanceSpec, rng: &Rng, now: Now) -> Box<dyn Instance>;
     fn inform(&mut self, world: &World, group: usize, what: Happening<'_>) -> Vec<Action>;
@@ -184,7 +185,7 @@ impl<U: Users> AnyUsers for U {
 pub struct ReplicatedLogic(Arc<dyn Fn(Rng) -> Box<dyn AnyUsers> + Send + Sync>);
 
 impl ReplicatedLogic {
-    /// The logic of the users `U`.
+    /// Creates the replicated logic that the users `U` test, with these settings.
     #[must_use]
     pub fn new<U: Users>(settings: U::Settings) -> ReplicatedLogic {
         ReplicatedLogic(Arc::new(move |rng| Box::new(U::new(&settings, rng))))

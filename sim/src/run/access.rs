@@ -8,8 +8,8 @@ use tepui_core::access::{Bytes, Change, Grant, Host, HostId, Token, TokenId};
 use tepui_core::message::operator::Request;
 use tepui_core::time::Wall;
 
-/// The first number for random hosts and tokens. It is large, so that they do not collide with
-/// those of steps.
+/// The first number for randomly created hosts and tokens. It is large, so that it does not collide
+/// with the numbers that scenario steps use.
 const RANDOM_FIRST: u64 = 1 << 32;
 
 impl Run<'_> {

@@ -12,13 +12,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tepui_core::words::counted;
 
-/// The state of the bounds of `expect.after_each_fault`.
+/// The state of the recovery deadlines (bounds) in `expect.after_each_fault`.
 #[derive(Debug, Default)]
 pub(super) struct Bounds {
     last_fault: Option<SimTime>,
     /// The number of distinct times at which faults started.
     faults: u64,
-    /// How often each bound held, by its index in the scenario.
+    /// How many times each deadline was met, by its index in the scenario.
     held: BTreeMap<usize, u64>,
     /// The time and the message of each bound's first failure, by its index in the scenario.
     broken: BTreeMap<usize, (Duration, String)>,
@@ -49,7 +49,7 @@ impl Run<'_> {
     }
 
     pub(super) fn check_bound(&mut self, place: usize, fault: SimTime) {
-        // A later fault has restarted the deadline.
+        // Skip this check if a later fault has restarted the deadline.
         if self.bounds.last_fault != Some(fault) {
             return;
         }

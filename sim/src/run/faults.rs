@@ -87,7 +87,8 @@ impl Run<'_> {
         }
     }
 
-    /// Finds the nodes that a target selects now, and adds a line about the fault to the timeline.
+    /// Resolves the nodes that a target currently selects, and adds a line about the fault to the
+    /// timeline.
     fn hit(&mut self, target: &Target, what: &str) -> Vec<NodeIndex> {
         let nodes = self.resolve(target);
         if !nodes.is_empty() {

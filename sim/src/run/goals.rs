@@ -57,8 +57,8 @@ impl Run<'_> {
         all.map(|name| goal(name, None)).collect()
     }
 
-    /// Checks all goals. They must all be reached at the same time: if a goal was reached before
-    /// but is not any more, it is open again.
+    /// Checks all goals. They must all hold at the same time, so a goal that held earlier but no
+    /// longer holds counts as not reached.
     pub(super) fn check_goals(&mut self, goals: &mut [Goal], healed_at: SimTime) {
         for goal in goals {
             match self.reached(goal.name) {
@@ -143,8 +143,8 @@ impl Run<'_> {
                 .iter()
                 .filter_map(|master| self.world.master(master.id));
             if !known.any(|master| members.contains(&master)) {
-                // This master was removed, but cannot learn that, because all masters that could
-                // tell it have left too.
+                // Skip this master. It was removed, but cannot learn that, because all masters that
+                // could tell it have left too.
                 continue;
             }
             if replica.status() != Status::Voting {
@@ -315,7 +315,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Checks that no agent, scheduler or executor has more than one open connection.
+    /// Checks for leaked connections: no agent, scheduler or executor may have more than one open
+    /// connection.
     fn no_leak(&self) -> Result<(), String> {
         for node in self.world.indices() {
             let node = self.world.node(node);

@@ -92,7 +92,8 @@ pub(super) struct Initial {
     journal: log::Write,
 }
 
-/// Agents are numbered from 1 in the order in which they are admitted.
+/// The nonce of the agent at `index`. Agents are numbered from 1 in the order in which they are
+/// admitted.
 fn nonce(index: usize) -> u64 {
     index as u64 + 1
 }
@@ -101,7 +102,8 @@ impl InitialState {
     fn agent_operations(&self) -> Vec<Operation> {
         let running = self.agents.iter().map(|agent| Arc::new(agent.info.clone()));
         let unreachable = self.unreachable.iter().map(|(info, _)| Arc::clone(info));
-        // An agent must be admitted to be marked as gone. The registry then keeps only its id.
+        // Admit the gone agents too, because only an admitted agent can be marked as gone. The
+        // registry then keeps only the agent's id.
         let gone = self.gone.iter().filter_map(|(id, _)| {
             let mut info = self.agents.first()?.info.clone();
             info.id = Some(id.clone());
@@ -242,7 +244,8 @@ impl Initial {
         })
     }
 
-    /// Call this before any node starts. `agents` are the nodes of the state's agents.
+    /// Writes the state to the simulated disks and hosts. Call this before any node starts.
+    /// `agents` are the nodes of the state's agents.
     pub fn load(&self, world: &mut World, agents: &[NodeIndex]) {
         world.observer.lacks_history = true;
         world.load_master(world.masters()[0], &self.snapshot, &self.journal);

@@ -1,5 +1,5 @@
 //! Random lifecycle events: schedulers and executors die, frameworks are torn down and recreated,
-//! services scale up and down, and clocks drift far.
+//! services scale up and down, and clocks drift severely.
 
 use super::operators::Want;
 use super::{Run, Undo};
@@ -14,7 +14,8 @@ use tepui_core::frameworks::service::Request as ServiceRequest;
 use tepui_core::message::operator::Request;
 use tepui_core::wire;
 
-/// How far clocks drift, in millionths: from a fifth of their speed to almost twice as fast.
+/// The clock drifts to choose from, in parts per million. They range from a fifth of the normal
+/// speed to almost twice the normal speed.
 const DRIFTS: [i32; 4] = [-800_000, -400_000, 500_000, 900_000];
 
 /// How often a scheduler that lost its disk reconciles all tasks.
@@ -75,9 +76,9 @@ impl Run<'_> {
         self.later(Some(lasts), Undo::Start(vec![node]));
     }
 
-    /// Simulates that a scheduler loses its disk, and that its operator starts it again with the
-    /// same framework id. It has no record of the names of its earlier tasks, so it must use other
-    /// names.
+    /// Simulates a scheduler that loses its disk and is restarted by its operator with the same
+    /// framework id. The scheduler has no record of its earlier task names, so it is configured
+    /// with different names to avoid collisions.
     fn forget(&mut self, node: NodeIndex, lasts: Duration) {
         let Some(framework) = self.world.observer.frameworks.get(&node).cloned() else {
             return;
@@ -98,8 +99,8 @@ impl Run<'_> {
         self.world.observer.tasks.on_forgotten(&framework);
         if let Spec::Framework(spec) = &mut self.world.nodes[node.slot()].spec {
             spec.info.id = Some(framework);
-            // The scheduler only learns about its forgotten tasks by reconciliation. It must repeat
-            // this until all agents are back.
+            // The scheduler can rediscover its earlier tasks only by reconciliation. It must
+            // reconcile repeatedly, because some agents may be disconnected for now.
             spec.config.reconcile_interval = RECONCILE_INTERVAL;
         }
         self.later(Some(lasts), Undo::Start(vec![node]));

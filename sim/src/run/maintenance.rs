@@ -15,7 +15,8 @@ fn nanos(duration: Duration) -> i64 {
 
 impl Run<'_> {
     pub(super) fn schedule(&mut self, nodes: &[NodeIndex], window: MaintenanceWindow) {
-        // Schedulers compare the window with their wall clocks.
+        // Express the window in wall clock time, because schedulers compare it with their wall
+        // clocks.
         let master = self.leader().unwrap_or(self.world.masters()[0]);
         let wall = self.world.node(master).clock.read(self.world.now).wall;
         let now_nanos = wall.0.saturating_mul(1_000_000);
@@ -33,7 +34,8 @@ impl Run<'_> {
         let machines = self.machines_of(nodes);
         for node in self.with_siblings(nodes) {
             self.operators.down.insert(node);
-            // The observer finds only the agents that are named after their host.
+            // The observer looks up a machine's agent by host name, so it misses agents whose node
+            // has another name. Report those to the task checker here.
             if self.machine_of(node).hostname != self.world.node(node).name {
                 self.world.observer.tasks.on_host_down(node);
             }

@@ -16,8 +16,8 @@ const ASK_EVERY: Duration = Duration::from_millis(100);
 /// Random changes add a master only while there are fewer masters than this.
 const GROWN_MAX: usize = 6;
 
-/// With fewer masters than this, a disk must not be lost during a membership change, because no
-/// majority might remain to let the replica vote again.
+/// With fewer masters than this, no disk may be lost during a membership change. The remaining
+/// masters might not form the majority that the affected replica needs to recover and vote again.
 const SOUND_MIN: usize = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ enum Wanted {
     Remove(NodeIndex),
 }
 
-/// The changes that operators request.
+/// The state of the membership changes that operators request.
 #[derive(Debug, Default)]
 pub(super) struct Masters {
     wanted: VecDeque<Wanted>,
@@ -36,7 +36,7 @@ pub(super) struct Masters {
 }
 
 impl Run<'_> {
-    /// The masters after the latest change that any replica has learned.
+    /// The set of masters after the latest membership change that any replica has learned.
     pub(super) fn members(&self) -> Vec<NodeIndex> {
         let learned = &self.world.observer.members;
         if learned.is_empty() {
@@ -72,8 +72,8 @@ impl Run<'_> {
         !nodes.is_empty()
     }
 
-    /// Starts a spare master and requests to add it to the masters. Returns `false` if no spare one
-    /// is left.
+    /// Starts a spare master, and requests that it be added to the cluster. Returns `false` if no
+    /// spare master is left.
     fn add_master(&mut self) -> bool {
         let first = self.plan.scenario.cluster.masters as usize;
         let spares = &self.world.masters()[first..];
@@ -174,7 +174,8 @@ impl Run<'_> {
         }
     }
 
-    /// Whether a disk may be lost now, although the masters may be changing.
+    /// Whether it is safe to lose a master's disk now, given that a membership change may be in
+    /// progress.
     pub(super) fn may_lose_disk_now(&self) -> bool {
         self.masters_are_changed().is_ok() || self.members().len() >= SOUND_MIN
     }

@@ -28,7 +28,8 @@ impl Run<'_> {
         for &node in &nodes {
             let before = self.world.misbehaving.insert(node, step.how);
             match step.how {
-                // A framework without work has suppressed its offers.
+                // Revive offers first, because a framework without work has suppressed them and
+                // would have nothing to hoard.
                 Misbehaviour::Hoard => self.world.add_call(node, Call::Revive { roles: vec![] }),
                 Misbehaviour::Flood if before != Some(step.how) => self.flood(node),
                 Misbehaviour::Flood | Misbehaviour::NeverAcknowledge => {}
@@ -50,8 +51,8 @@ impl Run<'_> {
         for node in nodes {
             if self.world.misbehaving.remove(&node).is_some() {
                 self.announce(&format!("behaves again: {}", self.names(&[node])));
-                // The logic assumes that its dropped calls were sent. Forcing a new subscription
-                // corrects its state.
+                // The scheduler's logic assumes that the calls that were dropped during the
+                // misbehaviour were sent. Force a new subscription, which corrects its state.
                 reset(&mut self.world, node);
             }
         }

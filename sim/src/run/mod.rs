@@ -81,8 +81,8 @@ enum Undo {
     Quiet,
 }
 
-/// Something to do at a planned time. The event queue of the world has only its index in
-/// [`Run::planned`].
+/// An action that is scheduled for a later time. The world's event queue stores only the action's
+/// index in [`Run::planned`].
 #[derive(Debug)]
 enum Planned {
     /// A step of the scenario, by its index in [`Run::steps`].
@@ -90,9 +90,9 @@ enum Planned {
     /// The next random fault of a kind, by the index in
     /// [`Random::rates`](crate::scenario::Random::rates).
     Random(usize),
-    /// The end of a fault that lasts only for a while.
+    /// The end of a temporary fault.
     Undo(Undo),
-    /// The next process of a rolling restart.
+    /// Restarts the next process of a rolling restart.
     Roll(rolling::Rolling),
     /// The next check whether there is a new leader to cut off.
     Relay(relay::Relay),
@@ -152,9 +152,9 @@ pub struct Run<'a> {
     masters: masters::Masters,
     stranded: stranded::Stranded,
     converged_at: Option<SimTime>,
-    /// How often each kind of fault happened.
+    /// How many times each kind of fault happened.
     kinds: BTreeMap<&'static str, u64>,
-    /// Nodes whose clocks drift far, and their normal drift.
+    /// The nodes whose clocks currently have a drift fault, each with its normal drift.
     drifted: BTreeMap<NodeIndex, i32>,
     pacer: Option<Box<dyn Pacer>>,
 }
@@ -345,8 +345,8 @@ impl<'a> Run<'a> {
         let phase = self.plan.scenario.liveness.within.0;
         let end = healed_at + phase;
         let mut open = self.goals();
-        // Healing has sent requests. Let the nodes receive them before the first check of the
-        // goals.
+        // Healing has sent operator requests. Let the nodes receive them before the first check of
+        // the goals.
         self.advance(self.world.now + SETTLE);
         loop {
             self.check_goals(&mut open, healed_at);

@@ -18,7 +18,7 @@ impl Run<'_> {
         true
     }
 
-    /// As [`Self::cut_all`], with a line in the timeline.
+    /// Like [`Self::cut_all`], but also adds a line to the timeline.
     pub(super) fn announce_cuts(
         &mut self,
         groups: &[(Vec<NodeIndex>, Vec<NodeIndex>)],
@@ -154,9 +154,9 @@ impl Run<'_> {
         self.later(Some(lasts), Undo::Quiet);
     }
 
-    /// Whether a node can lose its disk without data loss for the log. Only the disks of masters
-    /// matter. A master can lose its disk if there are at least two other masters, all of them run
-    /// and vote, and no membership change forbids it.
+    /// Whether a node can lose its disk without the replicated log losing data. Only the disks of
+    /// masters matter. A master can lose its disk if there are at least two other masters, all of
+    /// them are running and able to vote, and no membership change makes the loss unsafe.
     pub(super) fn may_lose_disk(&self, node: NodeIndex) -> bool {
         use crate::machine::SimNode;
         if self.world.node(node).role != Role::Master {

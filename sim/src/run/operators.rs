@@ -20,7 +20,7 @@ use tepui_core::model::{AgentInfo, Unavailability};
 /// How long an operator waits before it repeats a request that has no final answer.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a step waits for running agents to appear in the registry.
+/// How long a step waits for running agents to appear in the leader's registry.
 const REGISTRATION_TAKES: Duration = Duration::from_secs(10);
 
 /// An operator request that is retried until there is a final response.
@@ -110,7 +110,8 @@ pub(super) struct Operators {
 impl Run<'_> {
     /// Checks that all requests of operators have a final answer.
     pub(super) fn operators_are_done(&self) -> Result<(), String> {
-        // With `heal: false`, the run could otherwise end before a drain has killed anything.
+        // Also wait for drains to complete. With `heal: false`, the run could otherwise end before
+        // a drain has killed any task.
         let is_early = !self.plan.scenario.liveness.heal;
         let is_used = |node: &&NodeIndex| !self.world.node(**node).host.containers.is_empty();
         if is_early && let Some(node) = self.operators.drained.iter().find(is_used) {
@@ -132,8 +133,8 @@ impl Run<'_> {
         }
     }
 
-    /// Executes a step that requests something as an operator. Returns `false` if its target
-    /// selects no node. `since` is the time of the first such attempt.
+    /// Executes a step that sends an operator request. Returns `false` if the step's target selects
+    /// no node. `since` is the time of the first attempt that found no node.
     pub(super) fn on_operator_step(&mut self, step: &OperatorStep, since: Option<SimTime>) -> bool {
         match step {
             OperatorStep::Quota(quota) => {
@@ -329,7 +330,8 @@ impl Run<'_> {
         let subject = order.what.subject();
         let mut earlier = self.operators.orders.range(..number);
         let leadership = self.world.observer.leading;
-        // Repeating an operation would execute it twice, so it is only resent to a new leader.
+        // A resource operation is not idempotent: repeating it would execute it twice. So it is
+        // resent only to a new leader.
         let is_once = matches!(order.what, Want::Ask(Request::Operate { .. }));
         let is_awaited = is_once && order.asked.is_some() && order.of == leadership;
         let waits = is_awaited
@@ -395,8 +397,8 @@ impl Run<'_> {
         self.begin_moves_after(number);
     }
 
-    /// Whether the drain of an agent can still complete. After the faults are healed, it cannot if
-    /// the agent has lost its disk, because the agent then has a new id.
+    /// Whether the drain of an agent can still complete. Once the faults are healed, a drain is
+    /// considered hopeless if the agent has lost its disk, because the agent then has a new id.
     fn may_end(&self, want: &Want) -> bool {
         let Want::Ask(Request::ReactivateAgent { agent_id }) = want else {
             return false;

@@ -1,9 +1,9 @@
 //! Tears down frameworks whose scheduler will never return.
 //!
 //! A scheduler that has lost its framework id registers a new framework. The old framework keeps
-//! its tasks until its failover timeout, which is a week by default, and agents cannot be drained
-//! because no scheduler acknowledges its updates. In production, an operator tears down such
-//! frameworks by hand. This module simulates that.
+//! its tasks until its failover timeout, which is a week by default. Their agents cannot be drained
+//! meanwhile, because no scheduler acknowledges the tasks' status updates. In production, an
+//! operator tears down such frameworks by hand. This module simulates that operator.
 
 use super::operators::Want;
 use super::{Planned, Run};
@@ -14,7 +14,7 @@ use tepui_core::ids::FrameworkId;
 use tepui_core::master::leading::Leading;
 use tepui_core::message::operator::Request;
 
-/// How often an operator searches for such frameworks after everything was healed.
+/// How often the operator searches for frameworks without a scheduler, after all faults are healed.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 
 impl Run<'_> {
@@ -24,8 +24,9 @@ impl Run<'_> {
     }
 
     pub(super) fn end_orphans(&mut self) {
-        // A stopped scheduler may have exited only after all faults were healed. Restart it before
-        // looking for frameworks without a scheduler.
+        // A scheduler whose framework was torn down may have exited only after all faults were
+        // healed, and so was not restarted then. Restart it before looking for frameworks without a
+        // scheduler.
         self.renew_ended();
         for framework_id in self.orphans() {
             self.order(Want::Ask(Request::Teardown { framework_id }));

@@ -157,7 +157,7 @@ pub(super) fn evaluate(run: &mut Run<'_>) -> Outcome {
     if violations.is_empty() && verdict != Verdict::Passed {
         let broken = judged.iter().filter(|judged| !judged.held);
         violations.extend(broken.map(|judged| Violation {
-            // The first event beyond the bound, if that is known.
+            // Use the time of the event that exceeded the bound, if it is known.
             at: judged.events.last().map_or(run.world.now, |last| last.at),
             node: String::new(),
             invariant: judged.expectation.clone(),

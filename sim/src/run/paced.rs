@@ -18,7 +18,8 @@ pub trait Pacer: fmt::Debug {
     /// `tasks.all-running`. Returns `None` if it has reached the goal.
     fn missing(&self, world: &World, goal: &str) -> Option<String>;
 
-    /// The flags that follow the seed in the command that repeats this run, with a leading space.
+    /// The additional flags for the command that reproduces this run. They are appended after the
+    /// seed, so they need a leading space.
     fn flags(&self) -> String;
 }
 

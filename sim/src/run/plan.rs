@@ -325,7 +325,8 @@ impl Builder<'_> {
         for (number, hostname) in cluster.hostnames() {
             specs[number as usize - 1].info.hostname = hostname;
         }
-        // Masters distinguish the agents of one host by their ports.
+        // Agent groups may put several agents on one host. Masters distinguish such agents by their
+        // ports.
         if matches!(cluster.agents, Agents::Groups(_)) {
             for spec in &mut specs {
                 let earlier = on_host.entry(spec.info.hostname.clone()).or_default();
@@ -338,7 +339,7 @@ impl Builder<'_> {
         Ok(specs)
     }
 
-    /// Reads `cluster.copy`, and gives the agents their descriptions from it.
+    /// Reads `cluster.copy`, and sets the `AgentInfo` of each agent from it.
     fn initial(&self, agents: &mut [AgentSpec]) -> Result<Option<Arc<Initial>>, Bad> {
         let cluster = &self.scenario.cluster;
         if cluster.copy.is_none() {

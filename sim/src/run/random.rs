@@ -136,8 +136,8 @@ impl Run<'_> {
         };
         self.world.crash(node, Death::PowerCut);
         if !self.world.lose(node, loss) {
-            // There was nothing to lose, or there is no older copy. Save a copy for the next fault
-            // of this kind.
+            // The fault had no effect, because there was nothing to lose or no older copy exists.
+            // Save a copy for the next fault of this kind.
             self.world.nodes[node.slot()].disk.save();
             keys = "save: true, torn: true";
         }

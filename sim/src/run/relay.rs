@@ -1,8 +1,8 @@
 //! A random fault that cuts off successive leaders, each as soon as it starts to write.
 //!
-//! The writes of a short-lived leader are accepted by some replicas and learned by none. If the
-//! previous leader returns at the same moment, the next leader finds two values for one position,
-//! and has to choose the correct one.
+//! The writes of a short-lived leader are accepted by some replicas, but learned by none. If the
+//! previous leader is reconnected at the same moment, the next leader finds two accepted values for
+//! one log position, and has to choose the correct one.
 
 use super::{Planned, Run, Undo};
 use crate::net::Cut;
@@ -19,12 +19,13 @@ const NOTICED: (Duration, Duration) = (Duration::from_micros(100), Duration::fro
 /// The state of this fault while it lasts.
 #[derive(Debug)]
 pub(super) struct Relay {
-    /// The leader that was cut off last, and the cuts around it.
+    /// The leader that was cut off last. The next field has the cuts that isolate it.
     fallen: NodeIndex,
     cuts: Vec<Cut>,
     /// How many more leaders will be cut off.
     more: u64,
-    /// When the leader that was cut off last is reconnected, if no other master leads before.
+    /// The time at which the isolated leader is reconnected if no other master has become the
+    /// leader by then.
     until: SimTime,
 }
 
@@ -61,8 +62,8 @@ impl Run<'_> {
         self.plan(self.world.now + soon, Planned::Relay(relay));
     }
 
-    /// Checks whether another master leads now. If so, cuts this one off and reconnects the
-    /// previous leader.
+    /// Checks whether another master has become the leader. If so, cuts off the new leader and
+    /// reconnects the previous one.
     pub(super) fn on_relay(&mut self, relay: Relay) {
         if self.healing {
             return;

@@ -77,8 +77,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Checks that the users of replicated schedulers wait for nothing, and that each leader lists
-    /// its running tasks.
+    /// Checks that the simulated users of replicated schedulers are not waiting for anything, and
+    /// that each leader lists all of its running tasks.
     pub(super) fn users_are_served(&self) -> Result<(), String> {
         for (index, group) in self.world.groups.iter().enumerate() {
             let Some((node, leader)) = group.leader(&self.world) else {
@@ -95,8 +95,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// If the node is an instance of a replicated scheduler, an operator tears down its framework.
-    /// Returns whether it is one.
+    /// If the node is an instance of a replicated scheduler, makes an operator tear down that
+    /// scheduler's framework. Returns whether the node is such an instance.
     pub(super) fn tear_down_group_of(&mut self, node: NodeIndex) -> bool {
         let Some(group) = self.world.group_of(node) else {
             return false;

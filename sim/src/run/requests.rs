@@ -1,5 +1,5 @@
-//! Sends random operator requests, and undoes them later. When all faults are healed, resets
-//! everything that they changed.
+//! Sends random operator requests, and undoes them later. When all faults are healed, reverts
+//! everything that these requests have changed.
 
 use super::operators::Want;
 use super::start_first::Drains;
@@ -81,8 +81,8 @@ impl Run<'_> {
         }
     }
 
-    /// Reserves disk space and creates a volume from it. These are two requests, and they may
-    /// arrive in the wrong order. This is also true for the two requests that undo them.
+    /// Reserves disk space and creates a volume on it. These are two separate requests, which may
+    /// arrive in the wrong order. The same applies to the two requests that undo them.
     fn random_reservation(&mut self, agent_id: &AgentId, undo_at: SimTime) {
         let Some(role) = self.random_role() else {
             return;

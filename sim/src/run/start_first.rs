@@ -1,5 +1,6 @@
-//! Sends the masters' part of `tepui drain --start-first`: the deactivation before the moves, and
-//! the drain after them. The users of apps request the moves.
+//! Simulates the master requests of `tepui drain --start-first`: deactivating the agents before
+//! their tasks are moved, and draining them afterwards. The simulated users of apps request the
+//! moves.
 
 use super::Run;
 use super::operators::Want;

@@ -1,16 +1,15 @@
-//! Checks that a cluster that has converged stays unchanged, although the connection between two
-//! masters is cut.
+//! Checks that a converged cluster stays unchanged, even while the connection between two masters
+//! is cut.
 
 use super::Run;
 use crate::node::NodeIndex;
 use crate::units::{Chance, show_duration};
 use std::time::Duration;
 
-/// After this time, all nodes have noticed which of their connections were broken before.
+/// Within this time, all nodes notice the connections that earlier faults have broken.
 const GRACE: Duration = Duration::from_secs(10);
 
-/// The name and the value of a count that must not grow while a cluster is healthy and has nothing
-/// to do.
+/// The name and the value of a counter that must not grow while the cluster is healthy and idle.
 type Counted = (&'static str, u64);
 
 impl Run<'_> {
@@ -26,12 +25,12 @@ impl Run<'_> {
             // assertions are checked.
             return self.advance(self.world.now + lasts.0);
         }
-        // If the cluster has only two masters, the leader's lease would end after four lost
-        // datagrams in a row.
+        // Turn off datagram loss. In a cluster with only two masters, four lost datagrams in a row
+        // would end the leader's lease.
         self.world.net.config.loss = Chance::NEVER;
         self.cut_one_link();
-        // An agent that missed a ping while faults were active may only notice that during this
-        // grace period.
+        // Wait before taking the counts, because an agent that missed a ping during the faults may
+        // only notice that now.
         self.advance(self.world.now + GRACE);
         let before = self.restless();
         self.advance(self.world.now + lasts.0);

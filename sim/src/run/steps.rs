@@ -25,11 +25,11 @@ pub(super) struct StepState<'a> {
     /// The name of the scenario list that contains this step, and the step's number in that list.
     pub list: &'static str,
     pub entry: usize,
-    /// Whether the step still waits for its condition, and how often the awaited event has
-    /// happened.
+    /// Whether the step is still waiting for its condition. The next field counts how many times
+    /// the awaited event has happened.
     pub waits: bool,
     pub occurred: u64,
-    /// How often the step was executed.
+    /// How many times the step was executed.
     pub done: u32,
     /// When the duration (`for`) of the step's last execution ends.
     pub ends_at: SimTime,
@@ -37,8 +37,8 @@ pub(super) struct StepState<'a> {
     pub no_target_since: Option<SimTime>,
     /// The first message rule that the step created.
     pub rule: Option<RuleKey>,
-    /// How many processes the step's rolling restart has not restarted yet. When everything is
-    /// healed, it ends early.
+    /// How many processes the step's rolling restart has not restarted yet. A rolling restart stops
+    /// early when all faults are healed.
     pub left_to_restart: usize,
 }
 
@@ -110,12 +110,12 @@ impl Run<'_> {
         let mut is_open = self.has_unnoticed_agent();
         while is_open && self.world.now < until && self.world.observer.violations().is_empty() {
             is_open = self.has_unnoticed_agent();
-            // The last round lets the schedulers receive the updates.
+            // The last iteration gives the schedulers time to receive the status updates.
             self.advance(self.world.now + Duration::from_secs(1));
         }
     }
 
-    /// The agents with containers that are not running, or are cut off from the leader.
+    /// The agents that have containers, and that are either not running or cut off from the leader.
     pub(super) fn unresponsive_agents(&self) -> Vec<NodeIndex> {
         let world = &self.world;
         let leader = self.leader();
@@ -220,7 +220,7 @@ impl Run<'_> {
         process != Process::Up || others.all(|to| self.world.net.partitions.blocks(node, to))
     }
 
-    /// Plans to undo something after the time `lasts`, if the step sets this time.
+    /// Schedules `undo` after the duration `lasts`. Does nothing if `lasts` is `None`.
     pub(super) fn later(&mut self, lasts: Option<Duration>, undo: Undo) {
         if let Some(lasts) = lasts {
             let at = self.world.now + lasts;

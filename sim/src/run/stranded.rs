@@ -1,4 +1,5 @@
-//! Cuts agents off from the leader, and checks that a master that they reach takes over.
+//! Cuts agents off from the leader, and checks that another master, which the agents can reach,
+//! takes over.
 
 use super::network_faults::directed;
 use super::{Planned, Run, Undo};
@@ -11,10 +12,12 @@ use tepui_core::agent;
 use tepui_core::log::Ballot;
 use tepui_core::master::MasterNode;
 
-/// How long most agents may be cut off from the leader. An agent may take 20 s to notice it.
+/// How long a master may stay the leader while most agents are cut off from it. An agent may take
+/// 20 s to notice that it is cut off.
 const STRANDED_MAX: Duration = Duration::from_secs(40);
 
-/// How much longer that is for each master, because agents try all masters in turn.
+/// The additional time that is allowed for each master in the cluster, because agents try all
+/// masters in turn.
 const PER_MASTER: Duration = Duration::from_secs(10);
 
 /// How often the invariant is checked while any partition exists.
@@ -24,8 +27,8 @@ const CHECK_EVERY: Duration = Duration::from_secs(2);
 #[derive(Debug, Default)]
 pub(super) struct Stranded {
     is_planned: bool,
-    /// The ballot of the leader that should be replaced, the number of faults so far, and since
-    /// when both are unchanged.
+    /// The ballot of the leader that should be replaced, the number of faults so far, and the time
+    /// since which neither has changed.
     due: Option<((Ballot, u64), SimTime)>,
 }
 
@@ -93,7 +96,7 @@ impl Run<'_> {
         }
     }
 
-    /// Whether `other` could lead, and most agents reach it but not the leader.
+    /// Whether `other` could become the leader, and most agents can reach `other` but not `leader`.
     fn is_better(&self, other: NodeIndex, leader: NodeIndex) -> bool {
         let cuts = &self.world.net.partitions;
         let linked = |a, b| !cuts.blocks(a, b) && !cuts.blocks(b, a);
@@ -131,8 +134,8 @@ impl Run<'_> {
     }
 }
 
-/// Whether an agent searches for masters at the normal speed. The invariant's time limit does not
-/// apply to slower agents.
+/// Whether an agent's settings make it search for masters at the normal speed. The invariant's time
+/// limit does not apply to slower agents.
 fn searches_as_usual(config: &agent::Config) -> bool {
     let usual = agent::Config::default();
     config.connect_timeout <= usual.connect_timeout

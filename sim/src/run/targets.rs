@@ -71,8 +71,8 @@ impl Run<'_> {
         masters.filter(|node| *node != leader).collect()
     }
 
-    /// All nodes of a role, without masters that were removed or not added yet, and without
-    /// executors that have ended.
+    /// All nodes of a role, excluding masters that were removed or not added yet, and executors
+    /// that have exited.
     pub(super) fn all(&self, role: Role) -> Vec<NodeIndex> {
         let nodes = self.world.indices();
         nodes
@@ -97,7 +97,7 @@ impl Run<'_> {
         from
     }
 
-    /// The names of nodes, for the timeline. If there are many, only the first ones.
+    /// Formats the names of nodes for the timeline. A long list is truncated.
     pub(super) fn names(&self, nodes: &[NodeIndex]) -> String {
         const SHOWN: usize = 6;
         let shown = nodes.iter().take(SHOWN);

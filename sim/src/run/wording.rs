@@ -84,7 +84,7 @@ fn or_nothing(text: String) -> String {
     }
 }
 
-/// Describes how far a change of the masters is, or how it ended.
+/// Describes the progress or the result of a change to the set of masters.
 pub(super) fn change(state: &ChangeState) -> String {
     match state {
         ChangeState::Done => "done".to_owned(),

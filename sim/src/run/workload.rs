@@ -48,7 +48,7 @@ impl Run<'_> {
         self.world.observer.watched |= self.clients.any();
     }
 
-    /// Lets a client append a new value, whether or not its last one was acknowledged.
+    /// Makes a client append a new value, whether or not its previous value was acknowledged.
     pub(super) fn on_client(&mut self, client: u32) {
         self.clients.waits.retain(|_, waiting| *waiting != client);
         let now = self.world.now;
@@ -79,8 +79,8 @@ impl Run<'_> {
             .plan_local(now, node, Delivery::Append { token, value });
     }
 
-    /// Called when something happened. If a client's value was acknowledged, the client appends the
-    /// next one.
+    /// Called for each occurrence. If it acknowledges a client's value, the client appends its next
+    /// value.
     pub(super) fn on_client_occurrence(&mut self, occurrence: &Occurrence) {
         let Occurrence::Appended { node, token } = occurrence else {
             return;

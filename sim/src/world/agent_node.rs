@@ -30,8 +30,8 @@ impl World {
         spec.info.resources = resources.clone();
     }
 
-    /// Gives the dead agent `to` a copy of the durable data and of the settings of `of`. It keeps
-    /// its address, and with `renamed` also its host name.
+    /// Copies the durable data and the settings of the agent `of` to the dead agent `to`. The agent
+    /// `to` keeps its address, and with `renamed` also its host name.
     ///
     /// # Panics
     /// If one of the nodes is not an agent.
@@ -130,7 +130,8 @@ impl World {
                 let at = self.now + self.hosts.launch + self.lateness();
                 self.plan_local(at, index, Delivery::LaunchContainer(launch));
             }
-            // Simulated hosts have no files. The observer checks that these volumes may be deleted.
+            // Simulated hosts have no files to delete. The observer only checks that deleting these
+            // volumes is allowed.
             Effect::WipeVolumes { volumes } => {
                 self.observer.on_volumes_wiped(self.now, index, &volumes);
             }
@@ -206,8 +207,9 @@ impl World {
             executor_id: launch.executor_id.clone(),
             container_id: container_id.clone(),
         };
-        // An executor with a command of its own belongs to the framework. It can run several tasks,
-        // and ends when it is shut down. The default executor of a pod has an empty command.
+        // An executor with its own command is a framework's custom executor. It can run several
+        // tasks, and exits when it is shut down. The default executor of a pod has an empty
+        // command.
         let mode = match &launch.command {
             None => Mode::Single,
             Some(command) if *command == tepui_core::model::CommandInfo::default() => Mode::Groups,
@@ -235,7 +237,8 @@ impl World {
         );
         let clock = self.nodes[agent.slot()].clock;
         let index = self.executor_slot(&name, clock);
-        // The executor runs the release that the agent has now, even after the agent is upgraded.
+        // The executor keeps running the agent's current release, even if the agent is upgraded
+        // later.
         self.nodes[index.slot()].format = self.nodes[agent.slot()].format.clone();
         let host = &mut self.nodes[agent.slot()].host;
         host.containers.insert(identity.container_id.clone(), index);
@@ -263,8 +266,7 @@ impl World {
         index
     }
 
-    /// Returns a node for a new executor. If possible, this is the node of an executor that has
-    /// ended.
+    /// Returns a node for a new executor. If possible, the node of an exited executor is reused.
     fn executor_slot(&mut self, name: &str, clock: Clock) -> NodeIndex {
         if let Some(index) = self.executors_free.pop() {
             let node = &mut self.nodes[index.slot()];
@@ -286,8 +288,8 @@ impl World {
                 self.observer.exits.on_container_lost(executor);
                 self.end_container(executor, Some(DESTROYED));
             }
-            // The container has ended already or was never started. The agent still waits for its
-            // exit.
+            // The container has already exited or was never started. Report an exit anyway, because
+            // the agent waits for it.
             None => {
                 let delivery = Delivery::ContainerExited {
                     container_id: container_id.clone(),
@@ -354,7 +356,8 @@ impl World {
         let container_id = machine.node.identity().container_id.clone();
         let host = &mut self.nodes[machine.agent.slot()].host;
         host.containers.remove(&container_id);
-        // The next executor in this node increments `run`, so that events for this one are ignored.
+        // Reusing the node is safe: the next executor increments `run`, so that pending events for
+        // this executor are ignored.
         self.executors_free.push(executor);
         Some((machine.agent, container_id))
     }

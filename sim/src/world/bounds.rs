@@ -1,5 +1,6 @@
-//! Limits the number of events in a run. A run would never end if a state machine requested a tick
-//! for the current time repeatedly, or if two nodes answered each other forever.
+//! Limits the number of events in a run. Without a limit, a run would never finish if a state
+//! machine kept requesting a tick for the current time, or if two nodes answered each other
+//! forever.
 
 use super::{Event, World};
 use crate::net::Side;

@@ -8,7 +8,7 @@ use crate::scenario::Misbehaviour;
 use tepui_core::message::scheduler::{Call, CallId, ToMaster};
 
 impl World {
-    /// Whether a framework that misbehaves leaves this call out.
+    /// Whether the framework's misbehaviour requires this call to be dropped.
     pub(super) fn omits(&self, node: NodeIndex, call: &Call) -> bool {
         use Misbehaviour::{Flood, Hoard, NeverAcknowledge};
         matches!(
@@ -19,7 +19,7 @@ impl World {
         )
     }
 
-    /// Sends a call in the name of a framework, if its scheduler runs and is subscribed.
+    /// Sends a call on behalf of a framework, if its scheduler is running and subscribed.
     pub(crate) fn add_call(&mut self, index: NodeIndex, call: Call) {
         let node = self.node(index);
         if let Some(SimNode::Framework(framework)) = &node.machine

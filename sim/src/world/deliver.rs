@@ -12,15 +12,16 @@ use tepui_core::{log, wire};
 /// if the socket buffer were full.
 const BACKLOG_MAX: usize = 1 << 16;
 
-/// After one input in this many, all invariants of the node that handled it are checked. After
-/// `LATER` inputs the checks are rarer, because the states of nodes grow. Before that they are
-/// frequent, because most scenarios are short.
+/// A node's invariants are checked after one in this many inputs. This high rate applies at the
+/// start of a run, because most scenarios are short. After `LATER` inputs the checks become rarer,
+/// because the nodes' states have grown.
 const CHECK_ONE_IN: u64 = 64;
 const CHECK_ONE_IN_LATER: u64 = 512;
 const LATER: u64 = 50_000;
 
-/// A check walks the whole state of its node, which grows with the cluster. So a large cluster of N
-/// nodes has at most one check for every N inputs, and an input costs the same in every cluster.
+/// The number of nodes from which a cluster counts as large. A check visits the whole state of its
+/// node, which grows with the cluster. So a large cluster of N nodes gets at most one check per N
+/// inputs, which keeps the cost per input independent of the cluster's size.
 const LARGE: u64 = 1_000;
 
 /// One message in this many is encoded and decoded, to check the wire format.
@@ -55,7 +56,8 @@ impl World {
             Some(SimNode::Framework(_)) => self.step_framework(index, delivery),
             Some(SimNode::Instance(_)) => self.step_instance(index, delivery),
             Some(SimNode::Outside(inbox)) => {
-                // Write this line now, so that the causal chain leads to it.
+                // Write the timeline's line about a broken connection while this input is being
+                // handled, so that the line becomes part of the causal chain.
                 if matches!(delivery, Delivery::Disconnected { .. }) {
                     self.observer.note(self.now, index, "lost its master");
                 }
@@ -171,8 +173,8 @@ impl World {
         map_payload!(payload, message => self.round_trip(message))
     }
 
-    /// Encodes and decodes one message in a hundred, and asserts that it is unchanged. Returns the
-    /// message.
+    /// Returns the message. For one message in a hundred, first asserts that encoding and decoding
+    /// leaves it unchanged.
     pub(super) fn round_trip<T>(&mut self, message: T) -> T
     where
         T: serde::Serialize + serde::de::DeserializeOwned + PartialEq + std::fmt::Debug,

@@ -79,7 +79,7 @@ pub enum Event {
         /// The key of the request in the slab of attempts to connect.
         attempt: u32,
     },
-    /// Something is due for the users of a replicated scheduler.
+    /// A notification is due for the simulated users of a replicated scheduler.
     Users {
         /// The index of the scheduler in [`World::groups`](super::World::groups).
         group: u32,
@@ -157,17 +157,17 @@ pub enum Delivery {
     },
     /// A connection that the node opened is established.
     Connected {
-        /// The name that the node uses for the connection.
+        /// The id by which the node refers to the connection.
         peer: Peer,
     },
     /// A connection broke or could not be opened.
     Disconnected {
-        /// The name that the node uses for the connection.
+        /// The id by which the node refers to the connection.
         peer: Peer,
     },
     /// A message on a connection.
     Message {
-        /// The name that the node uses for the connection.
+        /// The id by which the node refers to the connection.
         peer: Peer,
         /// The message.
         payload: Payload,
@@ -193,7 +193,7 @@ pub enum Delivery {
         /// The change.
         change: log::Change,
     },
-    /// A container can now be started on an agent's host.
+    /// The launch delay has passed, so the container now starts on the agent's host.
     LaunchContainer(Arc<ContainerLaunch>),
     /// A container has ended.
     ContainerExited {
@@ -202,12 +202,12 @@ pub enum Delivery {
         /// Exit code, or 128 + signal.
         status: Option<i32>,
     },
-    /// A task's process runs.
+    /// A task's process has started.
     ProcessStarted {
         /// The task.
         task_id: TaskId,
     },
-    /// A task that is about to start must be monitored.
+    /// Tells an executor how to monitor a task that is about to start.
     Watch {
         /// The task.
         task_id: TaskId,
@@ -226,7 +226,7 @@ pub enum Delivery {
         /// The task.
         task_id: TaskId,
         /// The `serial` of the [`TaskProcess`](crate::host::TaskProcess). The exit is ignored if
-        /// another process of the task runs by now.
+        /// the task has been started again with another process.
         serial: u64,
         /// The exit code of the process, or 128 plus the number of the signal that ended it.
         status: i32,
@@ -255,7 +255,8 @@ pub enum Delivery {
         /// The instance's address.
         address: String,
     },
-    /// A snapshot of the registry, or of the state machine of a `log` cluster, is encoded.
+    /// The encoding of a snapshot has finished. It is a snapshot of the registry, or of the state
+    /// machine of a `log` cluster.
     SnapshotTaken {
         /// The last position of the log that the snapshot covers.
         through: log::Position,

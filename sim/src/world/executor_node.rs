@@ -129,7 +129,7 @@ impl World {
             Effect::Start { task } => self.start_process(index, &task),
             Effect::Signal { task_id, force } => self.signal(index, &task_id, force),
             Effect::Check { task_id, .. } => self.check_health(index, task_id),
-            // Simulated executors fetch no files.
+            // There is no download to cancel, because simulated executors fetch no files.
             Effect::Cancel { .. } => {}
             Effect::Exit => self.end_container(index, Some(0)),
         }
@@ -180,7 +180,8 @@ impl World {
         }
     }
 
-    /// The scheduler of a task and its program, if the scheduler's users have set one.
+    /// The program that the simulated users have set for a task, if any, together with the task's
+    /// scheduler.
     fn program_of(&mut self, index: NodeIndex, task_id: &TaskId) -> Option<(usize, Arc<Program>)> {
         let framework_id = self.executor_mut(index).framework_id().clone();
         let group = self.group_with(&framework_id)?;

@@ -42,7 +42,8 @@ impl World {
                 peer,
                 payload: Payload::MasterToScheduler(message),
             } => {
-                // A replaced leader may receive old updates late, but can no longer act on them.
+                // Report the message to the observer only for the latest leader. A deposed leader
+                // may receive old updates late, but can no longer act on them.
                 if self.is_latest_leader(group, index) {
                     self.observer.on_scheduler_event(self.now, index, &message);
                 }

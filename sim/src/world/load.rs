@@ -101,7 +101,7 @@ impl World {
         }
     }
 
-    /// Records a task whose scheduler has acknowledged that it runs.
+    /// Records a running task whose `TASK_RUNNING` update the scheduler has already acknowledged.
     fn load_task(
         &mut self,
         agent: NodeIndex,

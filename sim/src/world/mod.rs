@@ -44,11 +44,12 @@ use tepui_core::outbox::Outbox;
 use tepui_core::rng::Rng;
 use tepui_core::{agent, executor, log, master, scheduler};
 
-/// The streams of random numbers of a run. They are separate, so that one more draw from one stream
-/// does not change the others.
+/// The random number streams of a run. They are independent, so that an additional draw from one
+/// stream does not affect the others.
 #[derive(Debug)]
 pub struct Streams {
-    /// The seed of each process, by the name of its node and the number of its starts.
+    /// Provides the seed of each process. It is forked by the node's name and the number of times
+    /// that the node has started.
     pub nodes: Rng,
     /// Disk latencies, and which writes survive a crash.
     pub disk: Rng,
@@ -176,9 +177,9 @@ impl World {
         }
     }
 
-    /// Handles all events up to `until`. Returns early at a step of the scenario, with its index.
-    /// Also returns early if the observer has something for the caller, such as a violation or an
-    /// operator's answer.
+    /// Handles all events up to `until`. If a scenario step is due before that, returns early with
+    /// the step's index. Also returns early if the observer has something for the caller, such as a
+    /// violation or the response to an operator request.
     pub fn run_until(&mut self, until: SimTime) -> Option<u32> {
         while let Some((at, event)) = self.queue.pop_until(until) {
             assert!(at >= self.now, "time never goes back");
@@ -205,7 +206,7 @@ impl World {
     }
 
     /// A hash over the whole run. It includes the next random number of several streams, so that it
-    /// also differs if two runs drew a different number of them.
+    /// also differs if two runs consumed a different amount of randomness.
     #[must_use]
     pub fn unseed(&mut self) -> u128 {
         let mut trace = self.trace;
@@ -340,7 +341,7 @@ impl World {
         }
         node.tick_at = SimTime::MAX;
         if node.process == Process::Paused {
-            // The process is stopped. When it continues, its deadline is checked again.
+            // The process is paused. Its deadline is checked again when it resumes.
             return;
         }
         let Some(machine) = &node.machine else { return };
@@ -352,9 +353,9 @@ impl World {
         }
     }
 
-    /// Ensures that there is a tick in the queue for the node's deadline. If the deadline has moved
-    /// to a later time, the old tick comes too early, and a new one is planned then. So a new entry
-    /// is needed only for an earlier deadline.
+    /// Ensures that the queue has a tick no later than the node's deadline. A new entry is needed
+    /// only if the deadline has moved to an earlier time. If it has moved to a later time, the
+    /// existing tick fires early, and the next tick is scheduled at that point.
     fn plan_tick(&mut self, index: NodeIndex) {
         let node = &mut self.nodes[index.slot()];
         let Some(deadline) = node.machine.as_ref().and_then(SimNode::deadline) else {

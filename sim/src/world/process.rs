@@ -172,7 +172,8 @@ impl World {
     pub fn crash(&mut self, index: NodeIndex, death: Death) {
         let node = &mut self.nodes[index.slot()];
         if node.process == Process::Down {
-            // The containers of a killed agent keep running, so a power cut still has to stop them.
+            // Handle a power cut even if the agent's process is already dead, because its
+            // containers keep running until the host loses power.
             if death == Death::PowerCut && std::mem::take(&mut node.host_up) {
                 self.reboot_host(index);
             }

@@ -23,7 +23,7 @@ impl World {
         };
     }
 
-    /// Converts a message or a record to what the release of `node` can write and read.
+    /// Converts a message or a record to the schema of the release that `node` runs.
     pub(super) fn as_of<T>(&mut self, node: NodeIndex, value: T) -> T
     where
         T: Serialize + DeserializeOwned,
@@ -49,7 +49,7 @@ impl World {
     }
 }
 
-/// The records of a disk as a starting process of this release reads them.
+/// Converts the records on a disk to what a starting process of the given release would read.
 pub(super) fn read<W>(format: &Format, records: &[W]) -> Vec<W>
 where
     W: Clone + Serialize + DeserializeOwned,

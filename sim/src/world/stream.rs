@@ -10,7 +10,7 @@ use tepui_core::ids::Peer;
 /// After a partition has healed, messages that were held back are sent again within this time.
 const RETRANSMIT_MAX: Duration = Duration::from_millis(500);
 
-/// A request to connect that is on its way.
+/// A connection request that is in flight.
 #[derive(Debug)]
 pub(super) struct Dial {
     from: NodeIndex,
@@ -100,8 +100,8 @@ impl World {
         self.plan_local(back, dial.from, Delivery::Connected { peer });
     }
 
-    /// Finds the connection that a node calls `peer`, and which side of it the node is. `None` if
-    /// the node has closed its side.
+    /// Finds the connection that a node refers to as `peer`, and which side of it the node is.
+    /// `None` if the node has closed its side.
     fn resolve(&mut self, node: NodeIndex, peer: Peer) -> Option<(ConnectionKey, Side)> {
         let (key, side) = match peer {
             Peer::Inbound(name) => (ConnectionKey::of_inbound(name), Side::Acceptor),
@@ -220,7 +220,7 @@ impl World {
         }
     }
 
-    /// Sends messages again that were held back. Called after a partition has healed or a host has
+    /// Resends the messages that were held back. Called after a partition has healed or a host has
     /// booted.
     pub fn resume_stalled(&mut self) {
         for key in self.net.connections.take_stalled() {

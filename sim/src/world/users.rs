@@ -1,4 +1,5 @@
-//! Informs the simulated users of replicated schedulers, and executes what they request.
+//! Notifies the simulated users of replicated schedulers of events, and executes the actions that
+//! they request.
 
 use super::{Delivery, Event, World};
 use crate::clock::Clock;
@@ -33,7 +34,7 @@ impl World {
         clock.read(self.now).wall
     }
 
-    /// What the users of each replicated scheduler still wait for.
+    /// Describes what the simulated users of each replicated scheduler are still waiting for.
     pub fn awaited_by_users(&self) -> impl Iterator<Item = String> {
         let groups = self.groups.iter().enumerate();
         groups.filter_map(|(index, group)| group.users().missing(self, index))
@@ -47,7 +48,7 @@ impl World {
         }
     }
 
-    /// Reports something to all users.
+    /// Sends a notification to the simulated users of all replicated schedulers.
     pub(crate) fn cue(&mut self, cue: Cue<'_>) {
         for group in 0..self.groups.len() {
             self.inform_users(group, Happening::Cue(cue));
@@ -152,7 +153,7 @@ impl World {
         groups.position(|group| group.has_framework(framework_id))
     }
 
-    /// Call this when a task's process starts, with its serial, in an executor on a host.
+    /// Tells the simulated users that a task's process has started.
     pub(super) fn report_process_start(
         &mut self,
         executor: NodeIndex,

@@ -23,7 +23,7 @@ pub struct Cluster {
     pub resources: String,
     /// The longest time that a message takes.
     pub latency: Duration,
-    /// How many of 100 datagrams between masters are lost.
+    /// The percentage of datagrams between masters that are lost.
     pub loss: u32,
 }
 
@@ -46,8 +46,8 @@ pub enum Harm {
     PowerCut,
 }
 
-/// The node of a fault. Numbers count from 0 and wrap around, so that a fault stays valid while the
-/// cluster shrinks.
+/// The node that a fault affects. Node numbers start at 0 and are taken modulo the number of nodes,
+/// so that a fault stays valid while the cluster shrinks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names are those of a scenario's targets")]
 pub enum Node {
@@ -74,7 +74,7 @@ pub struct Fault {
 pub struct Scenario {
     pub seed: u64,
     pub cluster: Cluster,
-    /// The entries of `workload`, on one line and with commas between them.
+    /// The entries of the scenario's `workload`, as comma-separated YAML on one line.
     pub workload: String,
     pub faults: Vec<Fault>,
     /// How long the healed cluster may take to converge.
@@ -96,9 +96,10 @@ pub fn clusters() -> impl Strategy<Value = Cluster> {
 /// A fault that begins in the first minute, and lasts up to three minutes.
 pub fn faults() -> impl Strategy<Value = Fault> {
     use Harm::{Crash, CutInbound, CutOutbound, Isolate, Pause, PowerCut, Reset};
-    // Most schedulers launch at once, so a third of the faults begin in the first two seconds.
+    // Most schedulers launch their tasks immediately, so a third of the faults begin in the first
+    // two seconds, to hit these launches.
     let at_ms = prop_oneof![1 => 0..2_000_u64, 2 => 0..60_000_u64];
-    // An agent becomes unreachable only after more than a minute.
+    // Include long faults, because an agent is marked as unreachable only after more than a minute.
     let lasts_s = prop_oneof![1..=10_u64, 1..=180_u64];
     let harms = select(
         &[
@@ -131,7 +132,7 @@ pub fn scenarios(workload: &str) -> impl Strategy<Value = Scenario> + use<> {
     scenarios_of(workload, clusters(), vec(faults(), 0..=8))
 }
 
-/// As [`scenarios`], with other strategies.
+/// Like [`scenarios`], but with custom strategies for the cluster and the faults.
 pub fn scenarios_of<C, F>(
     workload: &str,
     clusters: C,
@@ -169,7 +170,7 @@ impl Scenario {
             .and_then(|file| fs::write(&file, self.to_string()).map(|()| file))
             .unwrap_or_else(|why| panic!("cannot write the scenario: {why}"));
         author::check(&file, schedulers, self.seed..=self.seed);
-        // A file that is left behind does no harm.
+        // Ignore errors, because a leftover file does no harm.
         let _ = fs::remove_file(file);
     }
 
@@ -193,7 +194,8 @@ impl Scenario {
             Harm::CutInbound => cut("in"),
             Harm::PowerCut => format!("power_cut: {node}"),
         };
-        // Other faults may leave the cluster without a leader until all faults are healed.
+        // A fault that targets the leader is optional, because other faults may leave the cluster
+        // without a leader until all faults are healed.
         let optional = match fault.node {
             Node::Leader => ", optional: true",
             _ => "",

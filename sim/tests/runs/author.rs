@@ -1,8 +1,9 @@
-//! A scheduler as another crate may have written it: it matches every event and every field, and
-//! implements only the required methods.
+//! A scheduler as it might be written in another crate: it matches every event and every field
+//! exhaustively, and implements only the required methods.
 //!
-//! If this file no longer compiles, neither do such schedulers. Do not adapt it: deliver the new
-//! information by a provided method instead (see `tepui_sim::author`).
+//! If this file no longer compiles, then such external schedulers are broken too. Do not adapt this
+//! file. Deliver the new information through a provided trait method instead (see
+//! `tepui_sim::author`).
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -70,8 +71,8 @@ fn a_scheduler_with_an_exhaustive_match_follows_a_failover() {
     assert_eq!(outcome.verdict, Verdict::Passed, "{:?}", outcome.violations);
 }
 
-/// Checks that the paths which the guide offered before `author` existed still work. Two glob
-/// imports of one name compile only if both are the same item.
+/// Checks that the import paths that the guide used before the `author` module existed still work.
+/// Two glob imports of the same name compile only if both refer to the same item.
 #[expect(unused_imports, reason = "it is enough that the paths resolve")]
 mod earlier_paths {
     mod earlier {

@@ -1,5 +1,5 @@
-//! Tests that the same seed gives the same run, even if other things are observed or recorded, and
-//! that another seed gives another run.
+//! Tests that the same seed gives the same run, regardless of what is observed or recorded, and
+//! that a different seed gives a different run.
 
 use tepui_sim::framework::Schedulers;
 use tepui_sim::run::{Options, Outcome, Plan, Run};

@@ -18,7 +18,7 @@ fn run(rest: &str) -> Outcome {
     Run::new(&plan(rest), 1, Options::default()).finish().0
 }
 
-/// The observed value that did not meet the only failed expectation.
+/// The observed value of the outcome's only failed expectation.
 fn found(outcome: &Outcome) -> String {
     let broken = outcome.judged.iter().filter(|judged| !judged.held);
     let all: Vec<String> = broken
@@ -105,8 +105,8 @@ expect: { at_most: { elections: 2, task_restarts: 0 } }");
     assert_eq!(outcome.counts["elections"], 2);
 }
 
-/// Spare masters do not run before they are added. If a partition into halves counted them, most of
-/// the running masters would often be in the same half.
+/// Spare masters do not run until they are added. If a partition into halves included them, most of
+/// the running masters would often end up in the same half.
 #[test]
 fn partitions_divide_the_masters_that_run() {
     let text = "

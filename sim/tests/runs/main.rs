@@ -1,4 +1,4 @@
-//! Whole runs of the simulator, and the API for authors of schedulers.
+//! Tests whole runs of the simulator, and the API for scheduler authors.
 
 mod author;
 mod determinism;

@@ -4,7 +4,7 @@ use tepui_sim::framework::Schedulers;
 use tepui_sim::run::{Options, Plan, Run, Verdict};
 use tepui_sim::scenario::parse;
 
-/// A scenario with a step that is repeated without any time in between.
+/// A scenario with a step that repeats at an interval of zero, so that time never advances.
 const ENDLESS: &str = "
 faults:
   - { at: 1s, heal: true, every: 0s }

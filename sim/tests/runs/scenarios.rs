@@ -61,7 +61,8 @@ fn check_first_example(guide: &str) {
 fn every_scenario_passes_and_repeats_itself() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios");
     let mut files = scenarios(&root);
-    // These need the readers of definitions, so `tepui-definitions` runs them.
+    // Skip the scenarios that need the readers of app and job definitions. The tests of
+    // `tepui-definitions` run them.
     files.retain(|file| !file.starts_with(root.join("incidents")));
     assert!(files.len() >= 14, "only {} scenarios", files.len());
     let mut failed = Vec::new();

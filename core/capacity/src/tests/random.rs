@@ -11,7 +11,8 @@ fn pick<T: Copy>(rng: &mut Rng, from: &[T]) -> T {
     from[rng.below(from.len() as u64) as usize]
 }
 
-/// A version of the app with this number. All versions have the same kind of volume and port.
+/// Generates a random version of the app numbered `number`. All versions of one app have the same
+/// kind of volume and port.
 fn version(rng: &mut Rng, number: usize, kind: u64) -> App {
     let instances = 1 + rng.below(4) as u32;
     let cpus = pick(rng, &[0.25, 0.5, 1.0, 1.5, 2.0]);
@@ -39,7 +40,8 @@ fn version(rng: &mut Rng, number: usize, kind: u64) -> App {
     }
 }
 
-/// The prediction, and whether the change went well. `None` if the scheduler refuses it.
+/// Runs one random case. Returns the prediction and whether the change really completed, or `None`
+/// if the scheduler rejects the change.
 fn case(seed: u64) -> Option<(Verdict, bool)> {
     let rng = &mut Rng::from_seed(seed, "case");
     let cpus: Vec<u32> = (0..2 + rng.below(4))

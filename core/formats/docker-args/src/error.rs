@@ -21,7 +21,8 @@ pub enum Error {
     #[error("Port mappings are only supported for bridge and user-defined networks")]
     PortMappingsUnsupported,
     /// The parameter is unknown or unsafe, or its value is invalid.
-    // Recordings hide what is quoted after "parameter".
+    // Keep the quoted value right after the word "parameter": flight recordings redact it by that
+    // pattern.
     #[error(
         "the Docker parameter '{}={}' is not allowed: {reason}",
         .key.escape_debug(),

@@ -8,7 +8,7 @@ use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::string::String;
 
-/// Rejected parameters that have an alternative, each with that advice.
+/// Rejected parameters that have an alternative, each with the advice on what to use instead.
 const REFUSED: [(&[&str], &str); 4] = [
     (
         &[
@@ -29,10 +29,11 @@ const REFUSED: [(&[&str], &str); 4] = [
     (&["env-file"], "set the variables in the task's environment"),
 ];
 
-/// Limits whose increase can delay other containers.
+/// The ulimits that are rejected, because raising them lets a container delay other containers.
 const REFUSED_ULIMITS: [&str; 3] = ["nice", "rtprio", "rttime"];
 
-/// Drivers that store output on this host. The others send it to any address.
+/// The allowed log drivers, which store output on this host. Other drivers can send it to any
+/// network address.
 const LOG_DRIVERS: [&str; 4] = ["journald", "json-file", "local", "none"];
 const LOG_OPTIONS: [&str; 6] = ["compress", "env", "labels", "max-file", "max-size", "tag"];
 
@@ -120,7 +121,7 @@ fn parse<'a>(
         "env" | "e" => environment(value)?,
         // An exposed port is only a description: it is not published.
         "expose" => Parameter::NoEffect,
-        // This grants no more than `user`, which can specify any group.
+        // Safe, because the `user` parameter can already specify any group.
         "group-add" => Parameter::GroupAdd(value),
         "hostname" => Parameter::Hostname(value),
         "init" => Parameter::Init(boolean(value)?),
@@ -132,7 +133,8 @@ fn parse<'a>(
         "log-driver" => return Err(format!("the drivers are {}", LOG_DRIVERS.join(", "))),
         "log-opt" => log_option(value)?,
         "memory-swappiness" => Parameter::MemorySwappiness(number(value, 0, 100)?),
-        // As in Mesos, the name stays `mesos-<id>`: two tasks could not have the same one.
+        // As in Mesos, the container keeps the name `mesos-<id>`. A fixed name would conflict as
+        // soon as two tasks used it.
         "name" => Parameter::NoEffect,
         "net" | "network" => Parameter::NoEffect,
         "pids-limit" => {
@@ -148,7 +150,7 @@ fn parse<'a>(
         "security-opt" => security_option(value)?,
         "shm-size" => Parameter::ShmSize(bytes(value)?),
         "stop-signal" => Parameter::StopSignal(value),
-        // The engine waits this long for the container when it shuts down.
+        // When the engine itself shuts down, it waits this long for the container to stop.
         "stop-timeout" => Parameter::StopTimeout(number(value, 0, 600)?),
         "tmpfs" => {
             let (path, options) = value.split_once(':').unwrap_or((value, ""));
@@ -233,7 +235,8 @@ fn environment(text: &str) -> Result<Parameter<'_>, String> {
 
 fn label(value: &str) -> Result<Parameter<'_>, String> {
     let (key, value) = value.split_once('=').unwrap_or((value, ""));
-    // These labels determine which agent owns the container.
+    // Labels that start with `tepui.` determine which agent owns the container, so a task must not
+    // set them.
     if key.starts_with("tepui.") {
         return Err(String::from("these labels are the agent's"));
     }

@@ -12,7 +12,7 @@ pub enum SyntaxError {
     /// The file starts like UTF-16 or UTF-32, but is damaged.
     #[error("it is not valid UTF-{bits}: save the text as UTF-8")]
     NotUnicode {
-        /// 16 or 32.
+        /// The encoding's width in bits: 16 or 32.
         bits: usize,
     },
     /// The JSON parser has rejected the file.

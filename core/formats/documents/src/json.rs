@@ -30,7 +30,8 @@ pub fn parse_or(
 ) -> Result<Vec<Value>, SyntaxError> {
     let text = decode(bytes)?;
     let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
-    // Broken JSON is often valid YAML with another meaning.
+    // Do not fall back to YAML if the text starts like JSON: broken JSON is often valid YAML with a
+    // different meaning.
     match first_line(text).is_none_or(|line| line.starts_with(['{', '[', '/', '@'])) {
         true => parse(bytes).map(|value| vec![value]),
         false => yaml(text),
@@ -44,7 +45,8 @@ fn first_line(text: &str) -> Option<&str> {
 }
 
 fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, SyntaxError> {
-    // JSON begins with an ASCII character, so its zero bytes show the encoding.
+    // JSON begins with an ASCII character, so the positions of the zero bytes at the start reveal
+    // the encoding.
     let (width, is_big_endian) = match bytes {
         [0, 0, _, _, ..] => (4, true),
         [0xff, 0xfe, 0, 0, ..] | [_, 0, 0, 0, ..] => (4, false),
@@ -74,7 +76,8 @@ fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, SyntaxError> {
     }
 }
 
-/// The usual mistakes for which the parser's own message does not help.
+/// Returns the probable cause of `error`, if it is a common mistake that the parser's own message
+/// does not explain.
 fn cause(text: &str, error: &serde_json::Error) -> Option<&'static str> {
     let Some(first) = first_line(text) else {
         return Some("the text is empty");

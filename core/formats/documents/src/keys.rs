@@ -80,7 +80,7 @@ impl Kind {
     }
 }
 
-/// A type, as the table writes it.
+/// The type of a value, as it is written in `keys.txt`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Type(pub &'static str);
 
@@ -99,7 +99,8 @@ pub(crate) struct Key {
     pub name: &'static str,
     pub value_type: Type,
     pub description: &'static str,
-    /// As `keys.txt` explains it. Empty if the key has none of its own.
+    /// An example value, in the notation that `keys.txt` describes. Empty if the key has no example
+    /// of its own.
     #[cfg_attr(not(test), expect(dead_code, reason = "a test writes the manual"))]
     pub example: &'static str,
 }
@@ -156,12 +157,12 @@ impl Type {
         self.within(['[', ']'])
     }
 
-    /// The type of the values of an object with any keys.
+    /// For a map (an object with arbitrary keys): the type of its values.
     pub fn entry(self) -> Option<Type> {
         self.within(['{', '}'])
     }
 
-    /// The types that a value may have. Empty for a list, and for an object with any keys.
+    /// The alternative types that a value may have. Empty for a list or a map.
     pub fn alternatives(self) -> impl Iterator<Item = &'static str> {
         let is_simple = !self.0.starts_with(['[', '{']);
         self.0.split('|').filter(move |_| is_simple)
@@ -175,7 +176,7 @@ impl Type {
         if let Some(listed) = kind.keys.iter().find(|listed| listed.name == key) {
             return Some(listed.value_type);
         }
-        // YAML files keep their anchors under such keys.
+        // Accept keys that start with `x-`, because YAML files use them to define anchors.
         let is_extension = key.starts_with("x-") && DEFINITION_KINDS.contains(&self.0);
         if is_extension || read_only_keys(self.0).contains(&key) {
             return Some(Type::ANY);
@@ -183,7 +184,9 @@ impl Type {
         None
     }
 
-    /// The YAML reader takes `8080` or `true` as a string, so `is_loose` allows them in its place.
+    /// Returns the JSON schema of this type. If `is_loose` is set, numbers and booleans are allowed
+    /// where a string is expected, because the YAML reader reads `8080` or `true` there as a
+    /// string.
     fn schema(self, is_loose: bool) -> Value {
         if let Some(item) = self.item() {
             return json!({ "type": ["array", "null"], "items": item.schema(true) });
@@ -201,7 +204,8 @@ impl Type {
             "count" => json!({ "type": ["integer", "null"], "minimum": 0 }),
             _ => match name.strip_prefix('=') {
                 Some(words) => choice(words),
-                // Draft 7 ignores a description beside a reference.
+                // Wrap the reference in `allOf`, because JSON Schema draft 7 ignores a
+                // `description` next to a `$ref`.
                 None => json!({ "allOf": [reference(name)] }),
             },
         });
@@ -212,7 +216,8 @@ impl Type {
     }
 }
 
-/// Keys that the API returns and ignores. They are accepted, because users post what they fetched.
+/// Keys that the API includes in responses but ignores in requests. They are accepted, because
+/// users post back what they fetched.
 fn read_only_keys(kind: &str) -> &'static [&'static str] {
     match kind {
         "app" => &REDUNDANT_APP_KEYS,
@@ -241,7 +246,8 @@ fn choice(words: &str) -> Value {
     })
 }
 
-/// The JSON schema of one of [`DEFINITION_KINDS`]. Without a kind, the keys of a file decide.
+/// Returns the JSON schema of one of [`DEFINITION_KINDS`]. If `kind` is `None`, the schema infers
+/// the kind from the keys in the file.
 #[must_use]
 pub fn definition_schema(kind: Option<&str>) -> Value {
     let kinds = TABLE.iter().map(|(name, kind)| {
@@ -269,7 +275,8 @@ pub fn definition_schema(kind: Option<&str>) -> Value {
         let any = Value::from_iter(keys.iter().map(|key| json!({ "required": [key] })));
         json!({ "if": { "anyOf": any }, "then": reference(kind), "else": rest })
     };
-    // The last one that matches applies.
+    // The keys that identify each kind of definition. If several kinds match, the last one applies.
+    // If none matches, the definition is a job.
     let signs: [(&str, &[&str]); 3] = [
         ("app", &["id"]),
         ("pod", &["containers"]),

@@ -161,7 +161,8 @@ struct Page {
 }
 
 impl Page {
-    /// Adds a section for each key of `object`, which `parents` lead to.
+    /// Adds a section for each key of `object`. `parents` is the path of keys from the top of the
+    /// definition to `object`.
     fn add_keys(&mut self, object: &'static ObjectKind, parents: &[Step]) {
         for key in &object.keys {
             let mut path = parents.to_vec();

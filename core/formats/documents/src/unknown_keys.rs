@@ -5,7 +5,7 @@ use crate::keys::{Kind, Type};
 use crate::start;
 use serde_json::Value;
 
-/// At most this many keys are named.
+/// The maximum number of unknown keys that one warning lists.
 const NAMED: usize = 10;
 
 /// Returns a warning that names the unknown keys of a definition, if it has any.
@@ -24,7 +24,8 @@ pub fn unknown_keys(kind: Kind, definition: &Value) -> Option<String> {
         .then(|| format!("Check the spelling of {names}: {thing} has no such setting."))
 }
 
-/// serde_json limits the depth of documents, and so that of this recursion.
+/// Collects the unknown keys in `value` recursively. The recursion is bounded, because serde_json
+/// limits the depth of documents.
 fn search(value: &Value, of: Type, path: &str, unknown: &mut Vec<String>) {
     for (index, item) in value.as_array().into_iter().flatten().enumerate() {
         let of = of.item().unwrap_or(of);

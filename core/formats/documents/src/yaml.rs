@@ -1,8 +1,8 @@
 //! Reads definitions from YAML.
 //!
-//! The type of its key decides what an unquoted value means. So `1.10`, `0755` and `no` stay
-//! strings in variables, labels and arguments. Serde cannot do that for a value that may also be an
-//! object, so this module reads the parser's events.
+//! An unquoted value is interpreted according to the type that its key expects. So `1.10`, `0755`
+//! and `no` stay strings in variables, labels and arguments. Serde cannot do that for a value that
+//! may also be an object, so this module reads the parser's events directly.
 
 use crate::keys::{Kind, Type};
 use crate::{SyntaxError, start};
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 const DEPTH_MAX: usize = 64;
 
-/// Aliases may make a file longer by this many bytes.
+/// The maximum number of bytes by which expanding aliases may enlarge a file.
 const GROWTH_MAX: usize = 8 << 20;
 
 /// The bytes that each value adds to the size of a document, in addition to its text.
@@ -27,7 +27,7 @@ enum Node<'a> {
     Plain(Cow<'a, str>),
     /// Indexes of nodes.
     List(Vec<usize>),
-    /// Indexes of nodes: keys and values in turn.
+    /// Indexes of nodes, alternating between keys and values.
     Object(Vec<usize>),
 }
 
@@ -101,7 +101,7 @@ impl<'a> Tree<'a> {
         let mut documents = Vec::new();
         let mut open = Vec::<usize>::new();
         let mut anchors = BTreeMap::new();
-        // What follows the last value.
+        // The text that follows the most recently parsed value.
         let mut rest = "";
         for event in Parser::new_from_str(text) {
             let (event, span) = event.map_err(|why| error(*why.marker(), &cause(text, &why)))?;
@@ -123,7 +123,7 @@ impl<'a> Tree<'a> {
                 Event::Scalar(value, ScalarStyle::Plain, ..) if is_text.is_none() => {
                     let is_missing = value == "~" && span.slice(text) != Some("~");
                     let parent = open.last().map(|parent| &nodes[*parent]);
-                    // In `{A: a,b}`, YAML takes `b` for a key.
+                    // In `{A: a,b}`, YAML reads `b` as another key, and not as part of the value.
                     if let Some((Node::Object(children), _)) = parent
                         && let (true, [.., key]) = (children.len() % 2 == 1, &children[..])
                         && is_missing
@@ -169,7 +169,8 @@ struct Reader<'t, 'a> {
 
 impl Reader<'_, '_> {
     fn definition(&mut self, index: usize) -> Result<Value, SyntaxError> {
-        // Read it once without types to find its kind, because the deciding keys may be merged in.
+        // Read the document once without types to find out which kind of definition it is. The keys
+        // that decide this may come from a YAML merge (`<<`).
         let bytes_left = self.bytes_left;
         let untyped = self.value(index, Type::ANY, 0)?;
         self.bytes_left = bytes_left;

@@ -127,8 +127,8 @@ fn add_trigger(shown: &mut Value, trigger: &Trigger, on: After) {
 
 /// The fields that describe the task of a run.
 fn task(job: &Job, default_user: &str) -> Value {
-    // An image has its own default user. Showing another one would override it when the job is
-    // posted back.
+    // An image has its own default user. If the scheduler's default user were shown, posting the
+    // job back would override the image's user.
     let has_image = job
         .container
         .as_ref()

@@ -15,13 +15,15 @@ pub struct Config {
     pub disable_after_failures: u64,
     /// How many results are kept for each job.
     pub history: usize,
-    /// How many results are kept for all jobs together. With many jobs, each keeps its share of
-    /// these, but at least 3.
+    /// How many results are kept for all jobs together. With many jobs, each job keeps an equal
+    /// share of this number, but at least 3 results.
     pub history_total: usize,
-    /// While the results of all jobs use more of the masters' store than this, a job that gets a
-    /// new result keeps only that one. Unlike requests, results cannot be rejected.
+    /// The space in the masters' store for the results of all jobs. While it is exceeded, a job
+    /// that gets a new result drops all its older results. A request could be rejected when the
+    /// store is full, but a result must be stored.
     pub history_bytes_max: u64,
-    /// How many open runs one job may have: concurrent ones, and manual ones that wait.
+    /// How many unfinished runs one job may have, counting concurrent runs and manual runs that
+    /// wait to start.
     pub open_runs_max: usize,
     /// How many jobs may exist.
     pub jobs_max: usize,

@@ -91,7 +91,8 @@ pub(super) fn listed(names: &[JobName], separator: &str) -> String {
 pub enum Trigger {
     /// The job runs at its scheduled times.
     Schedule(Schedule),
-    /// The job runs each time that all these jobs have finished as [`Job::after`] requires.
+    /// The job runs each time that all these parent jobs have finished with the result that
+    /// [`Job::after`] requires.
     Parents(BTreeSet<JobName>),
     /// The job runs only on a [`crate::Request::Run`].
     Manual,
@@ -139,7 +140,8 @@ pub enum CatchUp {
     /// Late scheduled times never run, and are recorded as missed or skipped.
     #[default]
     Never,
-    /// The latest one runs late. The others are recorded.
+    /// Only the latest of the missed times runs, late. The earlier ones are recorded without
+    /// running.
     One,
     /// All run late, in order and one at a time.
     All,
@@ -196,7 +198,8 @@ pub struct Job {
     pub executor: String,
     /// Added to the executor's command.
     pub executor_flags: String,
-    /// The data that a custom executor receives. If it is empty, it receives `command`.
+    /// The data that a custom executor receives. If this is empty, the executor receives `command`
+    /// instead.
     pub task_data: String,
     /// How late a scheduled time may still start.
     pub epsilon: Duration,
@@ -206,7 +209,7 @@ pub struct Job {
     pub retry_delay: Option<Duration>,
     /// An attempt is killed after it has run for this long. Above zero.
     pub time_limit: Option<Duration>,
-    /// What happens to scheduled times whose windows have ended.
+    /// What happens to scheduled times that could not start within `epsilon`.
     pub catch_up: CatchUp,
     /// What happens to a run whose agent is unreachable.
     pub on_lost: OnLost,
@@ -288,9 +291,10 @@ impl Job {
         }
     }
 
-    /// Checks everything that does not depend on other jobs, except for the patterns of
-    /// constraints. They take too long to compile in the scheduler's loop, so create them with
-    /// [`Constraint::parse`]. No agent satisfies an invalid pattern.
+    /// Checks everything that does not depend on other jobs, except for the regular expressions in
+    /// constraints. These take too long to compile in the scheduler's loop, so the caller should
+    /// validate them by creating each constraint with [`Constraint::parse`]. No agent satisfies an
+    /// invalid pattern.
     ///
     /// # Errors
     /// [`Error::Invalid`], with the first problem found.

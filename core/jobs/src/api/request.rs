@@ -19,9 +19,10 @@ use thiserror::Error;
 pub enum Request {
     /// Creates or replaces jobs atomically. They may be each other's parents, in any order. A
     /// replaced job keeps its counters, its history and its open runs. It also keeps its next
-    /// scheduled time if the schedule is unchanged, or is a string that the API returned for it.
+    /// scheduled time if the posted schedule is unchanged, or is the remaining schedule as the API
+    /// showed it for this job.
     Post(Vec<Post>),
-    /// Deletes a job and kills its tasks. A child with other parents keeps those.
+    /// Deletes a job and kills its tasks. A child job that has other parents keeps those parents.
     Delete { name: JobName, orphans: Orphans },
     /// Runs a job once, besides its schedule, with `arguments` added to its command. Unless the job
     /// is concurrent, the run waits for earlier ones.
@@ -92,7 +93,8 @@ pub enum Done {
     Posted { created: usize, replaced: usize },
     /// The job was deleted.
     Deleted,
-    /// A run was opened. [`crate::Run::id`] and, later, [`Record::id`] are `run`.
+    /// A run was created. `run` is its [`crate::Run::id`], and later the [`Record::id`] of its
+    /// result.
     Queued { run: u64, due: Wall },
     /// This many runs were ended, or will end when their tasks have been killed.
     Killed { runs: usize },
@@ -148,7 +150,8 @@ pub enum Error {
     NotDataProcessing(JobName),
 }
 
-/// An event for logs, notifications and subscribers. It is published once its step is stored.
+/// An event for logs, notifications and subscribers. It is published once the state change that
+/// caused it has been stored.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "the variants describe their fields")]
 pub enum Output {
@@ -170,7 +173,7 @@ pub enum Output {
         attempt: Attempt,
         at: Wall,
     },
-    /// A run or a series of scheduled times has its result.
+    /// A result was recorded, either for a run or for a series of scheduled times that did not run.
     Ended { job: Arc<Job>, record: Arc<Record> },
     /// The next scheduled times of `jobs` jobs were computed with newer time zone rules than this
     /// build has. Those times are kept, but later ones follow this build's rules, so this instance

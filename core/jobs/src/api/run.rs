@@ -11,7 +11,8 @@ use tepui_core::ids::{AgentId, FrameworkId, TaskId};
 use tepui_core::time::Wall;
 use tepui_workload::Agent;
 
-/// For each ancestor without parents, the scheduled time of its run that led to this one.
+/// Identifies which runs led to a dependent run. It maps each root ancestor (one without parents)
+/// to the scheduled time of the run of that ancestor that started the chain.
 pub(crate) type Round = BTreeMap<JobName, Wall>;
 
 /// Why a run exists.
@@ -67,7 +68,8 @@ pub struct Run {
     pub(crate) framework_id: Option<FrameworkId>,
     /// Whether the current task's agent has reported on it.
     pub(crate) reached_agent: bool,
-    /// The current task's agent, if the job's constraints count its runs on each agent.
+    /// The current task's agent. Set only if the job has a constraint that counts the job's runs
+    /// per agent.
     pub(crate) counted_agent: Option<Agent>,
     pub(crate) round: Round,
 }
@@ -202,7 +204,8 @@ pub enum Outcome {
     Succeeded,
     /// The last attempt failed.
     Failed,
-    /// The cluster could not start the run within its window.
+    /// The cluster could not start the run within its window, that is, within the job's `epsilon`
+    /// plus a tolerance.
     Missed(Missed),
     /// The run was not started, because of the job's own rules.
     Skipped(Skipped),
@@ -223,13 +226,14 @@ pub enum Missed {
 /// Why a run or a scheduled time was skipped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Skipped {
-    /// An earlier run was open during the whole window.
+    /// An earlier run was unfinished during the whole window in which this one could have started.
     StillRunning,
     /// An earlier run's agent was unreachable, so that run may still have been running.
     Unreachable,
     /// The job was disabled.
     Disabled,
-    /// The window had ended when the job was created, or had begun when its schedule was changed.
+    /// The scheduled time was already past: its window had ended when the job was created, or the
+    /// time itself had passed when the schedule was changed.
     Past,
     /// A user killed the run, or replaced the schedule, before the run started.
     Cancelled,

@@ -18,7 +18,7 @@ use tepui_core::time::Wall;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct JobStatus {
     pub(crate) job: Arc<Job>,
-    /// Set if and only if the job has a schedule, like `state.cursor`.
+    /// Set if and only if the job has a schedule. The same holds for `state.cursor`.
     pub(crate) calendar: Option<Calendar>,
     pub(crate) state: State,
     /// The latest results, oldest first. The last record's key has the number `state.records - 1`.
@@ -42,7 +42,7 @@ pub(crate) struct State {
     pub(crate) next_run: u64,
     /// How many records were ever added to the history.
     pub(crate) records: u64,
-    /// The parents that have ended as required since the job's last round.
+    /// The parents that have finished with the required result since parents last started this job.
     pub(crate) marks: BTreeMap<JobName, Mark>,
     pub(crate) counters: Counters,
     pub(crate) totals: Totals,
@@ -54,15 +54,16 @@ pub(crate) struct State {
     pub(crate) inherited_ids: UsedIds,
 }
 
-/// The first and the last round in which a parent has ended as required.
+/// Records that a parent has finished with the required result since its child last started: the
+/// first and the latest [`Round`] in which it did so.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Mark {
     pub(crate) first: Round,
     pub(crate) last: Round,
 }
 
-/// Upper bounds for the task ids that were used: none has a later scheduled time, and all have
-/// lower numbers.
+/// Upper bounds for the task ids that were used: no id has a scheduled time after `due`, and every
+/// id has a number below `numbers`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct UsedIds {
     pub(crate) due: Wall,
@@ -178,8 +179,8 @@ impl JobStatus {
         self.calendar.as_ref()
     }
 
-    /// The remaining scheduled times, in order. The first one is in the past while it waits for an
-    /// earlier run. The iterator may be infinite.
+    /// The remaining scheduled times, in order. The first may be in the past, if it waits for an
+    /// earlier run to finish. The iterator may be infinite.
     pub fn next_runs(&self) -> impl Iterator<Item = Wall> + use<'_> {
         let position = self.position().into_iter();
         position.flat_map(|(calendar, cursor)| calendar.remaining(cursor.clone()))
@@ -292,7 +293,7 @@ pub enum Waiting {
     Request,
     /// The next scheduled time has not come.
     DueTime(Wall),
-    /// These parents have not ended as required in this round.
+    /// These parents have not yet finished with the required result in the current round.
     Parents(Vec<JobName>),
     /// The scheduler is not subscribed to a master.
     Master,

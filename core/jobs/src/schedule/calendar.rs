@@ -165,9 +165,9 @@ impl Calendar {
         Some(Spent { first, last, count })
     }
 
-    /// Applies this build's zone rules to a stored cursor if they are newer than the cursor's.
-    /// Returns whether the next scheduled time moved. It still stands for the same run, so none is
-    /// repeated or lost.
+    /// Recomputes a stored cursor with this build's time zone rules, if they are newer than the
+    /// rules that computed it. Returns whether the next scheduled time moved. The moved time still
+    /// stands for the same run, so no run is repeated or lost.
     pub(crate) fn adopt_newer_rules(&self, cursor: &mut Cursor) -> bool {
         let is_newer = self.has_named_zone && cursor.zone_rules.as_str() < zone_rules_version();
         if !is_newer {
@@ -211,8 +211,9 @@ impl Calendar {
         }
     }
 
-    /// Whether `posted` equals `own`, or is a string that [`Self::show`] has returned for it so
-    /// far. Clients post such strings back when they change other fields of a job.
+    /// Whether the schedule `posted` equals the job's schedule `own`, or is a remainder of it that
+    /// [`Self::show`] has returned at some point. Clients post such strings back when they change
+    /// other fields of a job.
     pub(crate) fn is_continued_by(
         &self,
         own: &Schedule,
@@ -239,7 +240,8 @@ impl Calendar {
         } else {
             self.search(old, 0, at)
         };
-        // With a period of zero, all indices have the same time.
+        // With a period of zero, all indices have the same time, so the search cannot tell them
+        // apart. The cursor's own index is therefore checked too.
         let is_shown = |index: u64| {
             let time = old.period.occurrence(self.start, &self.zone, index);
             let is_next = index == cursor.index && cursor.next == Some(Wall(at));

@@ -1,8 +1,8 @@
 //! Cron lines of five fields: minute, hour, day of the month, month, day of the week.
 //!
 //! As in crontab(5), a day matches if either of the two day fields does, unless one of them starts
-//! with `*`. A line that matches every hour runs in both hours that have the same local time when
-//! the clock is set back. All other lines run in the first one only.
+//! with `*`. When the clock is set back, an hour of local time occurs twice. A line that matches
+//! every hour runs in both occurrences. All other lines run only in the first.
 
 use super::ScheduleError;
 use super::iso::number;
@@ -141,8 +141,8 @@ impl Line {
 
     /// The first due instant at or after `from`.
     pub(super) fn first_from(&self, zone: &Zone, from: i64) -> Option<i64> {
-        // Near a clock change, the order of local times is not the order of their instants. So the
-        // search covers the local times under both offsets.
+        // Near a clock change, a later local time can be an earlier instant. So search the local
+        // times for both UTC offsets, the one before and the one after the change.
         let offsets = |at: i64| (zone.offset(at - CHANGE_MAX), zone.offset(at + CHANGE_MAX));
         let from = from.clamp(0, END);
         let (before, after) = offsets(from);
@@ -151,7 +151,8 @@ impl Line {
         let mut limit = END;
         while let Some(found) = self.first_local(local).filter(|found| *found < limit) {
             let (first, second) = zone.instants(found);
-            // When the clock is set back, only a line for every hour runs in the repeated hour too.
+            // When the clock is set back, a local time occurs twice. Only a line that matches every
+            // hour also runs at the second occurrence.
             let second = if self.hours == ALL_HOURS {
                 second
             } else {

@@ -71,7 +71,8 @@ impl Start {
         Some(Start { local, offset })
     }
 
-    /// The instant in `zone`. The written offset only chooses between two equal local times.
+    /// Converts this local time to an instant in `zone`. The offset that was written is used only
+    /// to choose if that local time occurs twice.
     pub(super) fn instant(self, zone: &Zone) -> i64 {
         let (first, second) = zone.instants(self.local);
         let is_written = |at: &i64| Some(self.local - at) == self.offset;

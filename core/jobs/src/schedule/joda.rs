@@ -27,7 +27,8 @@ pub(super) fn start(text: &str) -> Option<Start> {
 
 fn date(text: &str) -> Option<Date> {
     let parts: Vec<&str> = text.split('-').collect();
-    // A shorter year is more likely the day or the month of another notation.
+    // Require four digits for the year. A shorter first part is probably the day or the month of
+    // another date format.
     if parts[0].len() != 4 {
         return None;
     }

@@ -108,8 +108,9 @@ impl Schedule {
         })
     }
 
-    /// Returns a schedule with a single run at `at`, the time at which a post was received. Each
-    /// such post causes a run, whereas posting `R1//PT24H` a second time changes nothing.
+    /// Returns a schedule with a single run at `at`, the time at which the job was posted. Because
+    /// the time differs for each request, each request causes a run. In contrast, posting
+    /// `R1//PT24H` a second time changes nothing.
     ///
     /// # Errors
     /// If `at` is not from 1970 to 9998.
@@ -119,7 +120,8 @@ impl Schedule {
         Ok(schedule)
     }
 
-    /// Whether the text has no START, so that the first scheduled time is that of the post.
+    /// Whether the text has no START, so that the first run is scheduled for the time at which the
+    /// job is posted.
     pub(crate) fn starts_at_post(&self) -> bool {
         matches!(self.rule, Rule::Repeat(_)) && self.text.contains("//")
     }

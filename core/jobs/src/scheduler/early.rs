@@ -15,7 +15,7 @@ use tepui_core::time::Wall;
 use tepui_core::wire::{self, DecodeError};
 use tepui_workload::Agent;
 
-/// The early layout of [`State`]. Do not add the fields that are appended there.
+/// The early layout of [`State`]. When you append a field to [`State`], do not add it here.
 #[derive(Serialize, Deserialize)]
 pub(super) struct EarlyState {
     cursor: Option<Cursor>,
@@ -57,8 +57,9 @@ struct EarlyRun {
 
 /// Decodes a state in either layout.
 pub(super) fn decode_state(bytes: &[u8]) -> Result<State, DecodeError> {
-    // An early run never decodes in the current layout: it is too short, or has an empty id, a
-    // length or a letter where the current layout requires an id, a 0 or a 1.
+    // Try the current layout first. This is safe, because a run in the early layout always fails to
+    // decode in the current one: it is too short, or has an empty id, a length or a letter where
+    // the current layout requires an id, a 0 or a 1.
     wire::decode(bytes).or_else(|error| {
         let early: EarlyState = wire::decode(bytes).map_err(|_| error)?;
         wire::decode(&wire::encode(&early))

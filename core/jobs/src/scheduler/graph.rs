@@ -105,7 +105,8 @@ pub(super) fn check(
             }
         }
     }
-    // A new cycle contains a posted job, and that job has a child.
+    // Any new cycle must contain a posted job that has a child, so start the search only from such
+    // jobs.
     let has_child = |job: &&Job| added.contains_key(&job.name) || children.count(&job.name) > 0;
     match find_cycle(posted.values().copied().filter(has_child), find) {
         Some(cycle) => Err(Error::Cycle(cycle)),

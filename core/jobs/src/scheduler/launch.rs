@@ -74,8 +74,8 @@ impl Jobs {
         let counted: Vec<&Agent> = runs.filter_map(|run| run.counted_agent.as_ref()).collect();
         counted.iter().for_each(|agent| census.add(agent));
 
-        // An agent that was cut off is offered until the master notices, and a launch there holds
-        // up its job. So agents that are slow to start a task are used last.
+        // The master keeps offering a partitioned agent until it notices the partition, and a
+        // launch on that agent delays its job. So use agents last if they are slow to start a task.
         let tasks = &self.tasks;
         let is_slow = |agent: &Agent| tasks.is_slow(&agent.id);
         let mut demand = Demand::new(needs, count);
@@ -94,7 +94,8 @@ impl Jobs {
     }
 
     fn launch(&mut self, ticket: &Ticket, placement: &Placement, step: &mut Step) {
-        // Only tasks of the same job can have a conflicting id, so this list is short.
+        // Collect the task ids that the new task must avoid. Only tasks of the same job can
+        // conflict, so this list is short.
         let status = self.table.get(&ticket.name);
         let runs = status.into_iter().flat_map(|status| status.runs());
         let attempts = runs.flat_map(|run| &run.attempts).map(|one| &one.task_id);
@@ -112,7 +113,8 @@ impl Jobs {
         });
         match task.flatten() {
             Some(task) => self.pool.launch(placement, task),
-            // The unused resources are declined, so request offers again for the other runs.
+            // The run was not launched, so its resources will be declined. Request offers again for
+            // the other runs.
             None => self.pool.wake(),
         }
     }

@@ -222,8 +222,8 @@ impl Jobs {
     }
 
     /// Changes one job, stores it and updates the indices. Returns `None` if the job does not
-    /// exist. The job is first advanced to the current time, so that past scheduled times get their
-    /// results from the state before the change.
+    /// exist. The job is first advanced to the current time, so that the results of past scheduled
+    /// times are based on the state before the change.
     fn edit<T>(
         &mut self,
         name: &JobName,
@@ -274,7 +274,8 @@ impl Jobs {
                 && current.all(|attempt| attempt.task_id != old.task_id)
             {
                 self.tasks.forget(&old.task_id);
-                // An agent that the job's constraints excluded may be free now.
+                // The run no longer counts on its agent, so the job's constraints may now allow
+                // that agent again.
                 if run.counted_agent.is_some() {
                     self.pool.wake();
                 }

@@ -31,7 +31,8 @@ pub(super) struct ClassKey {
     amounts: [Scalar; 3],
     constraints: Vec<Constraint>,
     secrets: Vec<String>,
-    /// Set if the constraints count this job's tasks. No other job is in the class then.
+    /// The job's name, if its constraints count the job's own tasks. The class then contains only
+    /// this job.
     pub(super) owner: Option<JobName>,
 }
 
@@ -49,7 +50,8 @@ pub(super) struct Queue {
     classes: BTreeMap<Arc<ClassKey>, Class>,
     by_job: BTreeMap<JobName, (Arc<ClassKey>, Vec<Ticket>)>,
     len: usize,
-    /// A class is placed only while all its secrets exist.
+    /// The existing secrets. The runs of a class are launched only while all secrets that they use
+    /// exist.
     pub(super) secrets: SecretVersions,
 }
 

@@ -10,8 +10,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use tepui_core::ids::TaskId;
 
-/// The size limit for the arguments of a manual run, which are rewritten with each change of the
-/// job.
+/// The size limit for the arguments of a manual run. It is small, because the arguments are stored
+/// again with each change of the job.
 const ARGUMENTS_BYTES_MAX: usize = 4096;
 
 impl Jobs {
@@ -30,7 +30,8 @@ impl Jobs {
             Request::KillAll | Request::Secrets(_) | Request::StoreSettings { .. } => Ok(()),
             Request::Complete { task_id, .. } => {
                 let job = self.job_of(task_id)?;
-                // The job may have stopped being asynchronous after its task finished.
+                // Accept the report if the run waits for one, even if the job was changed to not be
+                // asynchronous after its task finished.
                 let task = self.tasks.get(task_id);
                 let is_awaited = task.is_some_and(|task| task.phase == Phase::AwaitingReport);
                 if !job.is_async && !is_awaited {

@@ -130,7 +130,8 @@ fn download(command: &str) -> Option<(Fetch, String)> {
         return None;
     }
     let last = path.split(['?', '#']).next()?.rsplit('/').next()?;
-    // The name becomes a word of a shell line.
+    // The file name is inserted into a shell command, so allow only characters that need no
+    // quoting.
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
     let is_usable = last.chars().all(is_plain) && !matches!(last, "" | "." | "..");
     let name = if is_usable { last } else { "command" };

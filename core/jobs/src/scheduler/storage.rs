@@ -42,8 +42,8 @@ pub(super) fn put_settings(term: u64, size: DefaultSize, step: &mut Step) {
 #[must_use]
 pub fn stored_default_size(entries: &Entries, term: u64) -> Option<DefaultSize> {
     let (stored_in, size): (u64, DefaultSize) = wire::decode(entries.get(SETTINGS)?).ok()?;
-    // Check the term, because a leader of the previous release stores no settings and leaves older
-    // ones in place.
+    // Check the term, because a leader that runs the previous release stores no settings, and
+    // leaves the outdated settings of an earlier leader in place.
     if stored_in == term { Some(size) } else { None }
 }
 

@@ -11,9 +11,9 @@ use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::time::Time;
 use tepui_core::timers::Timers;
 
-/// An agent that has not reported on a task this long after the launch is used last. The time is
-/// short because a false alarm costs nothing, while each launch on an unresponsive agent delays a
-/// job.
+/// An agent that has sent no status for a task this long after its launch counts as slow, and is
+/// used last. The time is short because a false alarm costs nothing, while each launch on an
+/// unresponsive agent delays a job.
 const SLOW_AFTER: Duration = Duration::from_millis(500);
 /// The agent enforces the time limit. The scheduler sends a kill this much later, for executors
 /// that do not.
@@ -42,7 +42,8 @@ pub(super) struct Tasks {
     tasks: BTreeMap<TaskId, Task>,
     limits: Timers<TaskId>,
     starts: Timers<TaskId>,
-    /// How many slow tasks each agent has. No count is zero.
+    /// For each agent, how many tasks have had no status for [`SLOW_AFTER`]. Agents without such
+    /// tasks have no entry.
     slow_agents: BTreeMap<AgentId, usize>,
 }
 
@@ -155,7 +156,8 @@ impl Task {
             Phase::Running if !self.is_overdue => {
                 Some(self.running_since? + job.time_limit? + KILL_MARGIN)
             }
-            // Only the limit that the task was launched with is enforced on the agent.
+            // The agent enforces only the time limit that the task was launched with, even if the
+            // job's limit has changed since.
             Phase::Unreachable => {
                 let latest_start = self.unreachable_since? + START_MAX;
                 Some(self.running_since.unwrap_or(latest_start) + run.agent_limit? + END_MARGIN)

@@ -18,8 +18,9 @@ const FIRST_RECONCILIATION_MAX: usize = 1_000;
 
 impl Jobs {
     /// Reconciles the tasks that are launched but not yet running. The master reports a lost launch
-    /// only when queried by id. The driver does that after a second, but leaders that change
-    /// quickly never get that far, and the launch would block its job.
+    /// only if the scheduler queries that task by id. The driver does so after a second, but if
+    /// leaders change faster than that, the query is never sent and the lost launch would block its
+    /// job.
     pub(super) fn reconcile_launches(&self, step: &mut Step) {
         let launched = self
             .tasks
@@ -39,7 +40,8 @@ impl Jobs {
         let Some(task) = self.tasks.get(task_id).cloned() else {
             return self.on_unwanted(task_id, status.agent_id.as_ref(), status.state, step);
         };
-        // The end of this task was handled before.
+        // The task has already finished and its run only waits for the asynchronous report, so this
+        // update is a duplicate.
         if task.phase == Phase::AwaitingReport {
             return;
         }
@@ -127,8 +129,9 @@ impl Jobs {
             return;
         }
         let name = spec::job_of(task_id);
-        // Advance the job before and after the change, so that scheduled times that waited for this
-        // task get their results while it still blocks them.
+        // Advance the job (an empty `edit` does that) both before and after the change. The first
+        // call matters for scheduled times that expired while this task blocked them: their results
+        // must be recorded while the task still counts as the obstacle.
         if let Some(name) = &name {
             self.edit(name, step, |_| ());
         }
@@ -143,8 +146,8 @@ impl Jobs {
     }
 }
 
-/// Whether the status proves that the agent never received the task. Agents keep a task's updates
-/// until they are acknowledged, so they would know a task that ran.
+/// Whether the status proves that the agent never received the task. An agent keeps a task's
+/// updates until they are acknowledged, so it would still have a record of any task that ran.
 ///
 /// `UNKNOWN` proves nothing: it is the master's response for an agent that no longer exists.
 fn is_undelivered(status: &TaskStatus) -> bool {

@@ -136,8 +136,8 @@ pub mod domain_info {
 message! {
     /// `google.protobuf.Duration`, which one call uses in place of [`DurationInfo`].
     ///
-    /// `nanoseconds` is an addition: answers show the same duration as a [`DurationInfo`], and
-    /// clients send back what they read.
+    /// The field `nanoseconds` is not part of Google's type. It is accepted because responses show
+    /// the same duration as a [`DurationInfo`], and clients send back what they read.
     ProtobufDuration {
         optional seconds: i64 = 1;
         optional nanos: i32 = 2;

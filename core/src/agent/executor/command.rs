@@ -48,7 +48,7 @@ enum Phase {
 struct Task {
     info: Arc<TaskInfo>,
     phase: Phase,
-    /// Once the task was killed: the time at which SIGKILL follows.
+    /// Set once a kill of the task was requested: the time at which SIGKILL is sent.
     kill: Option<Time>,
     /// Identifies the task's group. If one task of a group fails or is killed, the others are
     /// killed.
@@ -60,7 +60,7 @@ struct Task {
     watched: Option<Box<Watched>>,
     /// The limit that the task's container exceeded.
     termination: Option<Termination>,
-    /// The state that was reported before the executor was resumed.
+    /// The last state of the task that the agent had received before this executor was resumed.
     reported: TaskState,
 }
 
@@ -105,8 +105,8 @@ pub struct CommandExecutor {
 
 impl CommandExecutor {
     /// Creates an executor, which subscribes when it handles its first tick. The ids of its status
-    /// updates depend on `rng` and on its container id, so no two executors may have both in
-    /// common.
+    /// updates are derived from `rng` and its container id, so any two executors must differ in at
+    /// least one of these.
     #[must_use]
     pub fn new(
         config: Config,
@@ -343,7 +343,8 @@ impl CommandExecutor {
         let timer = Timer::Force(task_id.clone());
         self.timers.set(timer, deadline);
         self.stop_watching(task_id);
-        // A task that ran for too long has failed. It is not reported as being killed.
+        // Send no `TASK_KILLING` for a task that exceeded its maximum completion time (`overdue`):
+        // such a task counts as failed, not as killed.
         if first && self.tells_killing && !overdue && !is_reported {
             self.send_status(task_id, TaskState::Killing, None, String::new(), cx);
         }

@@ -67,7 +67,8 @@ pub struct ExecutorDriver {
     /// agent does not launch them again.
     tasks: BTreeMap<TaskId, Arc<TaskInfo>>,
     updates: VecDeque<Arc<TaskStatus>>,
-    /// How many of `updates` were sent with the current subscription.
+    /// How many of the oldest entries in `updates` were included in the current subscription
+    /// message.
     told: usize,
 }
 
@@ -182,8 +183,8 @@ impl ExecutorDriver {
     }
 
     fn on_tick(&mut self, cx: &mut Context<'_>) {
-        // There are three timers. A timer that is set again and due at once may wait for the next
-        // tick.
+        // Handle at most three timers, which is how many exist. If a handler sets a timer that is
+        // due at once, that timer may have to wait for the next tick.
         for _ in 0..3 {
             match self.timers.pop_due(cx.now.mono) {
                 None => return,
@@ -255,8 +256,8 @@ impl ExecutorDriver {
     fn retry(&mut self, cx: &mut Context<'_>) {
         if self.updates.is_empty() {
             if self.timers.is_empty() && self.tasks.is_empty() {
-                // Empty collections keep their memory, and a simulated cluster has a million idle
-                // executors.
+                // Replace the empty collections to free their memory, which they would otherwise
+                // keep. A simulated cluster has a million idle executors.
                 (self.timers, self.tasks, self.updates) = Default::default();
             }
             return;

@@ -394,7 +394,7 @@ fn an_agent_that_returns_in_time_does_not() {
     for _ in 0..3 {
         bench.breaks();
         bench.advance(Duration::from_secs(14 * 60));
-        // Attempts in the meantime have timed out; the next one succeeds.
+        // The connection attempts during this wait have timed out. Let the next one succeed.
         bench.connect();
         bench.event(subscribed(false));
     }

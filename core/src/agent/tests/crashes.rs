@@ -126,8 +126,8 @@ fn judge(world: &World) -> Result<(), TestCaseError> {
             .updates
             .iter()
             .any(|s| s.update_id == Some(*update_id));
-        // Updates that an executor sends after the agent ended its task are acknowledged and
-        // dropped.
+        // If the agent itself generated the task's terminal update, it acknowledges and drops later
+        // updates from the executor. These do not count as lost.
         let given_up = believed
             .terminal()
             .is_some_and(|s| s.source == Source::Agent);

@@ -85,7 +85,7 @@ fn an_executor_that_ends_ends_its_tasks() {
         peer,
         message: exited
     }));
-    // A repeated exit changes nothing.
+    // A second report of the same container's exit changes nothing.
     assert_eq!(bench.exited(&container, Some(1)), []);
 }
 
@@ -95,7 +95,8 @@ fn the_end_of_an_executor_during_a_registration_is_told_after_it() {
     bench.run(peer, &[task("a", Some("e"))]);
     let container = bench.container("e");
     bench.subscribe("e");
-    // The report that the agent sends now still lists the executor.
+    // This ping causes the agent to re-register. Its report still lists the executor, which has not
+    // exited yet.
     bench.master(peer, ToAgent::Ping { registered: false });
     let message = ToMaster::ExecutorExited {
         framework_id: framework_id(),

@@ -257,7 +257,8 @@ fn a_task_that_must_not_write_to_its_volume_is_rejected() {
     assert_eq!(status.state, TaskState::Failed);
     assert_eq!(status.reason, Some(Reason::ContainerLaunchFailed));
     assert!(status.message.contains("disk.volume.mode"), "{status:?}");
-    // The executor keeps running.
+    // Only the task with the read-only volume has failed. The executor keeps running, and the agent
+    // accepts another task for it.
     assert_eq!(
         states(&bench.run(master, &[with_volume("writes", false)])),
         []

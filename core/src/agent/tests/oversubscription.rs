@@ -39,18 +39,20 @@ fn the_leader_is_told_each_new_estimate() {
         [revocable("cpus:4;mem:100")]
     );
     assert_eq!(estimate(&mut bench, "cpus:4;mem:100"), []);
-    // What a task has borrowed stays as long as the task runs.
+    // Revocable resources that a task uses are still reported while the task runs, even if the
+    // estimate falls below them.
     let mut borrower = command_task("t");
     Arc::make_mut(&mut borrower).resources = revocable("cpus:3");
     assert_eq!(launches(&bench.run(peer, &[borrower])), 1);
     assert_eq!(estimate(&mut bench, "cpus:1"), [revocable("cpus:3")]);
     assert_eq!(estimate(&mut bench, "cpus:3"), []);
-    // The next leader must be informed as well.
+    // After reconnecting, the agent reports its revocable resources to the next leader too.
     bench.input(Input::Disconnected { peer });
     let (peer, _) = bench.connect();
     let said = bench.master(peer, reregistered(9, Vec::new()));
     assert_eq!(told(&said), [revocable("cpus:3")]);
-    // Only revocable resources can be lent.
+    // An estimate with non-revocable resources is not passed on: only revocable resources can be
+    // oversubscribed.
     let plain = resources("cpus:9");
     let said = bench.input(Input::Oversubscribed { estimate: plain });
     assert_eq!(told(&said), []);

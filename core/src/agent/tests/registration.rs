@@ -67,7 +67,7 @@ fn a_leader_of_a_lower_ballot_is_never_obeyed_again() {
     let said = bench.master(old, reregistered(4, vec![]));
     assert_eq!(said, [Effect::Close { peer: old }]);
     assert_eq!(bench.node.registered_with(), None);
-    // The same holds after a restart.
+    // The agent also rejects the leader with the outdated ballot after a restart.
     let mut bench = bench.restarted(&[]);
     bench.input(Input::Tick);
     let (old, _) = bench.connect();

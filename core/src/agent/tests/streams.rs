@@ -12,10 +12,10 @@ use proptest::prelude::*;
 enum Step {
     /// The executor sends an update. Ids come from a small set, so that some repeat.
     Say(usize, u8),
-    /// The head (the oldest unacknowledged update) arrives at the scheduler, and its
-    /// acknowledgement at the agent.
+    /// The oldest unacknowledged update arrives at the scheduler, and its acknowledgement arrives
+    /// at the agent.
     Deliver,
-    /// The head arrives, but its acknowledgement is lost.
+    /// The oldest unacknowledged update arrives at the scheduler, but its acknowledgement is lost.
     DeliverUnacknowledged,
     /// An acknowledgement with another id arrives.
     Unknown(u8),
@@ -91,7 +91,7 @@ proptest! {
             prop_assert_eq!(stream.latest(),
                 taken.last().map_or(TaskState::Staging, |(_, state)| *state));
         }
-        // The remaining updates arrive in the end.
+        // Deliver and acknowledge all remaining updates.
         while let Some(head) = stream.head().cloned() {
             let id = head.update_id.unwrap().0[0];
             if arrived.last().is_none_or(|(last, _)| *last != id) {

@@ -239,7 +239,8 @@ fn unknown_tasks_are_answered_for_as_their_framework_understands() {
     assert_eq!(update.status.state, TaskState::Dropped);
     assert_eq!(update.status.reason, Some(Reason::Reconciliation));
     assert_eq!(bench.state("t"), Some(TaskState::Running));
-    // A repeated question gets the same answer, and no update is stored.
+    // The answer about the unknown task is not stored, so it has no update id. If the master asks
+    // again, it gets the same answer.
     assert_eq!(update.status.update_id, None);
     bench.master(peer, ToAgent::Ping { registered: false });
     let said = bench.master(peer, reregistered(5, reconcile));
@@ -251,8 +252,8 @@ fn unknown_tasks_are_answered_for_as_their_framework_understands() {
     assert_eq!(states(&said), [TaskState::Lost]);
 }
 
-/// If the agent did not send the update at once, the scheduler might wait ten minutes for the next
-/// retry.
+/// When a scheduler reconnects, the agent resends its unacknowledged update at once. Otherwise the
+/// scheduler might wait ten minutes for the next retry.
 #[test]
 fn a_scheduler_that_came_back_hears_at_once_what_it_missed() {
     let (mut bench, peer) = Bench::registered();
@@ -419,7 +420,7 @@ fn a_full_agent_takes_no_tasks_until_it_has_room() {
         (launches(&said), states(&said)),
         (0, vec![TaskState::Dropped])
     );
-    // The next leader must be informed as well.
+    // After reconnecting, the agent reports its full disk to the next leader too.
     bench.input(Input::Disconnected { peer });
     let (peer, _) = bench.connect();
     let said = bench.master(peer, reregistered(9, vec![]));

@@ -72,7 +72,8 @@ pub struct World {
     pub(super) pending: VecDeque<(WriteSequence, Write)>,
     pub(super) lanes: BTreeMap<Lane, VecDeque<Item>>,
     pub(super) containers: BTreeMap<ContainerId, Container>,
-    /// All containers ever launched, and the task of each update id: no id may be used twice.
+    /// All containers that were ever launched. `named` below has the task of each update id. Both
+    /// detect ids that are used twice.
     pub(super) launched: BTreeSet<ContainerId>,
     pub(super) named: BTreeMap<UpdateId, TaskId>,
     pub(super) peers: u64,
@@ -84,7 +85,8 @@ pub struct World {
     pub tasks: BTreeMap<TaskId, MasterView>,
     pub torn_down: bool,
     pub starts: BTreeMap<TaskId, u32>,
-    /// Updates that were acknowledged to executors, and all updates that executors sent, in order.
+    /// The updates that the agent has acknowledged to executors. `said` below has all updates that
+    /// executors sent, in order.
     pub acknowledged: BTreeSet<(TaskId, UpdateId)>,
     pub said: BTreeMap<TaskId, Vec<(UpdateId, TaskState)>>,
     pub probes: BTreeSet<Probe>,
@@ -362,8 +364,8 @@ impl World {
         }
     }
 
-    /// The agent does not have the task: it never received it, or all its updates were
-    /// acknowledged.
+    /// Records the agent's answer that it does not have the task. Either the agent never received
+    /// the task, or all the task's updates were acknowledged.
     fn believe_unknown(&mut self, task_id: &TaskId, status: Arc<TaskStatus>) {
         assert!(status.state.is_terminal(), "{status:?}");
         let believed = self

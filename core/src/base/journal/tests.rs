@@ -122,8 +122,8 @@ fn records_of_another_file_are_not_taken() {
     assert_ne!(scan.tail, Tail::Clean);
 }
 
-/// A record that was torn by an earlier crash is overwritten. The rest of it was set to zero, as
-/// the driver must do.
+/// New records overwrite a record that an earlier crash left torn. The test first zeroes the torn
+/// bytes, as the driver must.
 #[test]
 fn a_cut_tail_is_written_over() {
     let (mut bytes, starts, _) = journal(&[vec![10], vec![600]], 256);

@@ -91,7 +91,7 @@ impl<'de> Decoder<'de> {
         }
     }
 
-    /// Counts the memory of one more element of a list or a map.
+    /// Charges one more element of a list or a map against the memory limit.
     #[inline]
     fn count<T>(&mut self) -> Result<(), Error> {
         let left = self.memory.checked_sub(size_of::<T>());

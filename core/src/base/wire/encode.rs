@@ -322,13 +322,14 @@ pub(super) struct Fields<'a, S> {
 /// The elements of a list or map.
 pub(super) struct Items<'a, S> {
     encoder: &'a mut Encoder<S>,
-    /// The length that the output must have at the end, since each element takes at least one byte.
+    /// The minimum length that the output must have after the last element, since each element must
+    /// take at least one byte.
     end_min: usize,
 }
 
 impl<S: Sink> Items<'_, S> {
-    /// Fails if there are more elements than bytes. Decoders reject such lists, so that a few bytes
-    /// cannot make them loop for long.
+    /// Fails if the list has more elements than encoded bytes. Decoders reject such lists, so that
+    /// a short input cannot make them loop for a long time.
     fn finish(self) -> Result<(), Error> {
         match self.encoder.0.length() < self.end_min {
             true => Err(Error::new("the elements of a list must not be empty")),

@@ -78,8 +78,8 @@ impl Error {
                 found,
                 part,
             },
-            // A later build may also allow values that this one considers invalid, such as longer
-            // ids. Its files must not be called damaged.
+            // A newer build may also allow values that this build considers invalid, such as longer
+            // ids. So report its data as too new, and not as damaged.
             Cause::Other(why) if found > own => DecodeError::Newer {
                 expected,
                 found,

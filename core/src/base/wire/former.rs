@@ -34,10 +34,10 @@ enum Shape {
     Fixed(usize),
     /// A varint.
     Number,
-    /// A varint, and after it as many bytes as the varint states.
+    /// A varint length, followed by that many bytes.
     Bytes,
     Option(Box<Shape>),
-    /// A varint, and after it as many elements as the varint states. Each element has these parts.
+    /// A varint count, followed by that many elements. Each element consists of these shapes.
     List(Vec<Shape>),
     Tuple(Vec<Shape>),
     /// The index of one of these shapes, and a value of that shape.
@@ -236,7 +236,8 @@ impl Former {
         out.push(0);
         for field in &named.entries {
             if body.rest().is_empty() {
-                // The writer was even older, and the field has a default.
+                // The data was written by a release even older than the target schema. The
+                // remaining fields have defaults.
                 break;
             }
             self.copy(field, exact, &mut body, out)?;

@@ -58,7 +58,8 @@ pub const VERSION: u16 = 7;
 /// The oldest version that this build reads. Version 1 had another encoding.
 pub const OLDEST: u16 = 2;
 
-/// Why encoding cannot fail: no type that is sent or stored has parts that the format lacks.
+/// The panic message for a failed encoding. Encoding cannot fail, because the format supports every
+/// type that is sent or stored.
 const PLAIN: &str = "plain data can always be encoded";
 
 /// Appends the envelope of `value` to `buffer`.

@@ -1,8 +1,8 @@
 //! Messages between an agent and the leading master, over a connection that the agent opened.
 //!
 //! Messages on one connection arrive in order, but the connection may break at any point. The agent
-//! obeys only the connection on which it registered last. It never returns to a leader with a lower
-//! ballot than one with which it registered before (MESOS-858).
+//! accepts commands only on the connection on which it registered last. Once it has registered with
+//! a leader, it never registers with a leader that has a lower ballot (MESOS-858).
 
 use crate::ids::{AgentId, ExecutorId, FrameworkId, OperationId, OperationUuid, TaskId, UpdateId};
 use crate::log::Ballot;
@@ -52,7 +52,8 @@ pub struct OperationReport {
     pub status: OperationStatus,
 }
 
-/// Numbers the runs of an agent's process: a later run supersedes an earlier one (MESOS-7187).
+/// Counts the starts of an agent's process. Messages from a later run supersede those from an
+/// earlier run (MESOS-7187).
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -64,10 +65,12 @@ pub struct AgentRun(pub u64);
 pub struct WorkDirReport {
     /// Identifies the current boot of the host.
     pub boot: u64,
-    /// When the agent was last registered while it had persistent volumes; zero if never. The value
-    /// only grows, so a copy has a lower one than the original.
+    /// The last time at which the agent was registered while it had persistent volumes; zero if
+    /// never. The value only grows, so a copy of the work directory has a lower value than the
+    /// original.
     pub used_at: Wall,
-    /// Whether a leader has refused this work directory as a copy, and none has accepted it since.
+    /// Whether a leader has rejected this work directory as a copy, and no leader has accepted it
+    /// since.
     pub is_duplicate: bool,
     /// The previous id of an agent that has lost its id, for example because its host was renamed.
     pub former_id: Option<AgentId>,
@@ -108,8 +111,8 @@ pub enum ToMaster {
     Register {
         /// The agent's description, without an id.
         info: Arc<AgentInfo>,
-        /// The run of the agent's process that sends this. If a first registration arrives twice,
-        /// the master answers the one of the later run.
+        /// The run of the agent's process that sends this. If two runs both send a first
+        /// registration, the master answers the later run.
         run: AgentRun,
         /// A random number that identifies the agent while it has no id. The agent sends the same
         /// number in each attempt, so that it is admitted only once.
@@ -158,7 +161,7 @@ pub enum ToMaster {
         /// The agent's estimate of the resources that tasks have requested but do not use.
         #[serde(default)]
         revocable: Resources,
-        /// The latest [`WorkDirReport::used_at`]. It is durable.
+        /// The latest [`WorkDirReport::used_at`]. The agent has already stored this value durably.
         #[serde(default)]
         used_at: Wall,
     },
@@ -301,7 +304,8 @@ pub enum ToAgent {
     Refused {
         /// The reason, and what the operator can do.
         why: String,
-        /// Whether the agent's work directory is a copy of another one. The agent stores that.
+        /// Whether the agent was rejected because its work directory is a copy of another agent's.
+        /// The agent stores this flag.
         #[serde(default)]
         is_duplicate: bool,
     },

@@ -41,7 +41,8 @@ pub const WRITES_MAX: u64 = 1 << 20;
 /// The largest [`Part`]. It fits into the smallest batch that the registry allows.
 pub const PART_BYTES_MAX: usize = 256 << 10;
 
-/// How many parts a leader may have sent that are not stored yet.
+/// The maximum number of parts that the leading instance may have sent and that the masters have
+/// not stored yet.
 pub const PARTS_IN_FLIGHT_MAX: usize = 8;
 
 /// How often an instance sends a [`ToMaster::Ping`]. Both sides count missed intervals instead of
@@ -93,7 +94,8 @@ pub enum ToMaster {
         instance: u64,
         /// The address at which other instances and clients reach this instance.
         address: String,
-        /// The term that the instance requests to continue, if it led on its last connection.
+        /// If the instance was the scheduler's leader on its previous connection: its term, which
+        /// it asks to continue.
         term: Option<u64>,
         /// The instance's [`wire::VERSION`](crate::wire::VERSION); 0 before version 6.
         #[serde(default)]
@@ -123,8 +125,8 @@ pub enum ToInstance {
         /// The address of the instance that leads, if one is ready for requests.
         leader: Option<String>,
     },
-    /// The instance leads, in a new term or in the one that it requested to continue. The term and
-    /// the framework's id are stored.
+    /// The instance leads, either in a new term or in the term that it asked to continue. The
+    /// masters have stored the term and the framework's id durably.
     Lead {
         /// The master's ballot.
         ballot: Ballot,
@@ -135,15 +137,16 @@ pub enum ToInstance {
         /// The number of the last stored part of this term.
         stored: u64,
     },
-    /// The answer to a ping. If the instance leads, it still did when the ping arrived.
+    /// The answer to a ping. For the leading instance, it also confirms that the instance was still
+    /// the leader when the ping arrived.
     Pong {
         /// The ping's number.
         number: u64,
         /// The [cost] of the entries of all other schedulers.
         #[serde(default)]
         other_bytes: u64,
-        /// The lowest version among this scheduler's connected instances; 0 if the master or one
-        /// of them is from before version 6.
+        /// The lowest wire version among this scheduler's connected instances; 0 if the master or
+        /// any of these instances has a version below 6.
         #[serde(default)]
         oldest_version: u16,
     },

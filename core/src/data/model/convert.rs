@@ -48,7 +48,8 @@ pub enum OperationError {
     /// The number of GPUs is not a whole number.
     #[error("the 'gpus' resource must be an unsigned integer, not {0}")]
     Gpus(Scalar),
-    /// The resources before or after a re-reservation have different reservations.
+    /// In a re-reservation, all source resources must have the same reservations, and so must all
+    /// target resources. One of the two lists violates this.
     #[error("{0} have different reservations, but must all have the same one")]
     Mixed(String),
     /// The resources before and after a re-reservation have different amounts.
@@ -77,7 +78,7 @@ pub enum OperationError {
         /// The disk space to be added or freed.
         addition: String,
     },
-    /// The resource's `allocation_info` names another role than that of the offer.
+    /// The resource's `allocation_info` names a different role from the offer's.
     #[error("{0} is marked as allocated to role '{1}'")]
     Marked(String, Role),
     /// See [`KindError`].

@@ -127,8 +127,8 @@ pub struct Termination {
     pub reason: Reason,
     /// A message for operators.
     pub message: String,
-    /// A status in Mesos' v1 protobuf form with further fields, such as the resources of which the
-    /// container used too much. May be empty.
+    /// Additional fields of the status, in Mesos' v1 protobuf form, such as which resources
+    /// exceeded the container's limits. May be empty.
     #[serde(with = "crate::wire::bytes")]
     pub details: Arc<[u8]>,
 }

@@ -22,7 +22,8 @@ pub struct OfferConditions {
     /// An agent is offered only if it satisfies all rules of at least one group. Without groups,
     /// every agent is accepted.
     pub agents: Vec<Vec<AgentRule>>,
-    /// An offer must contain at least one of these amounts. `None` applies the cluster's minimum.
+    /// The minimum sizes of an offer: an offer must reach at least one of them. `None` applies the
+    /// cluster's minimum.
     pub least: Option<Vec<Quantities>>,
 }
 

@@ -108,7 +108,8 @@ impl Resources {
         self.each_kind(|kind| kind.reservations.clear())
     }
 
-    /// Like [`Resources::unallocated`], for resources that may not add up.
+    /// Like [`Resources::unallocated`], but returns an error if the resources cannot be added up
+    /// once their allocation is removed.
     ///
     /// # Errors
     /// When resources that become equal in kind cannot be added up.
@@ -127,8 +128,8 @@ impl Resources {
         }))
     }
 
-    /// The resources of a restarted agent: `self` contains those from its flags, from which the
-    /// stored reservations and volumes in `kept` are created again.
+    /// Rebuilds the resources of a restarted agent. `self` contains the resources from the agent's
+    /// flags, and `kept` contains the stored reservations and volumes, which are applied to them.
     ///
     /// # Errors
     /// When `self` does not contain enough resources.

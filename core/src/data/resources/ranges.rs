@@ -5,8 +5,8 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// The maximum number of separate ranges in one value. A thousand ports can be up to five hundred
-/// ranges.
+/// The maximum number of separate ranges in one value. If every second port is in use, a thousand
+/// ports form five hundred ranges.
 pub const RANGES_MAX: usize = 16_384;
 
 /// From `begin` to `end`, both included.

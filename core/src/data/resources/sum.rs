@@ -185,8 +185,9 @@ impl Resources {
             Err(at) => {
                 let items = self.items_mut();
                 if items.len() == items.capacity() {
-                    // Most tasks use only CPUs and memory, and there may be millions of tasks. By
-                    // default, the vector would allocate space for four items.
+                    // Grow by only two items. Most tasks use only CPUs and memory, and there may be
+                    // millions of tasks, but by default the vector would allocate space for four
+                    // items.
                     items.reserve_exact(2);
                 }
                 items.insert(at, item.clone());
@@ -427,9 +428,9 @@ impl Resources {
         })
     }
 
-    /// Applies `change` to every kind and adds up resources whose kinds become equal. If two of
-    /// them cannot be added, they do not come from one agent. Only the first is kept then, so that
-    /// the result never contains more than `self`.
+    /// Applies `change` to every kind, and adds up resources whose kinds become equal. Two such
+    /// resources cannot be added only if they come from different agents. In that case only the
+    /// first is kept, so that the result never contains more than `self`.
     fn changed(&self, change: impl Fn(&mut ResourceKind)) -> Resources {
         let mut sum: Vec<Resource> = Vec::with_capacity(self.len());
         for item in self {

@@ -256,8 +256,8 @@ fn quantities_add_up_by_name() {
     assert!(twice.is_zero(), "{}", format!("{twice:?}"));
 }
 
-/// A task may request every second port. The remaining ports then form one range more than the
-/// request, and further requests can increase the number again.
+/// A task may request every second port. The remaining ports then consist of one more range than
+/// the request did, and further requests can split them even more.
 #[test]
 fn what_is_left_may_have_more_pieces_than_anybody_may_ask_for() {
     let range = |begin, end| Range { begin, end };

@@ -47,8 +47,8 @@ impl Resources {
         volumes.any(|volume| volume.read_only)
     }
 
-    /// The same resources, where each volume has the path, mode and principal that it has in
-    /// `stored`. Tasks may describe a volume in another way than its creator.
+    /// Returns the same resources, but with the path, mode and principal of each volume taken from
+    /// `stored`. A task may describe a volume differently from how it was created.
     #[must_use]
     pub fn described_as(&self, stored: &Resources) -> Resources {
         if self.iter().all(|item| item.kind.volume().is_none()) {
@@ -76,8 +76,8 @@ impl Resources {
         self.filter(|item| item.kind.shared)
     }
 
-    /// Whether there are persistent volumes. Equal volumes may be mounted in different ways, so
-    /// lists with volumes can be equal without being the same.
+    /// Whether there are persistent volumes. Volumes are compared by id only, so two lists with
+    /// volumes can be equal and still differ in how the volumes are mounted.
     #[must_use]
     pub fn has_volumes(&self) -> bool {
         self.iter().any(|item| item.kind.volume().is_some())
@@ -98,7 +98,8 @@ impl Resources {
         self.each(|item| item.copies = 1)
     }
 
-    /// Whether all of `other` is contained, where one copy of a shared volume is enough.
+    /// Whether all of `other` is contained. A single copy of a shared volume satisfies any number
+    /// of requested copies.
     #[must_use]
     pub fn contains_single(&self, other: &Resources) -> bool {
         self.contains(&other.single())

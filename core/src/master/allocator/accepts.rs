@@ -11,15 +11,16 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(clippy::struct_excessive_bools, reason = "five independent conditions")]
 pub struct Accepts {
-    /// Agents with GPUs.
+    /// Whether the framework accepts agents with GPUs.
     pub gpus: bool,
-    /// Agents of other regions.
+    /// Whether the framework accepts agents in other regions than the masters'.
     pub remote: bool,
-    /// Revocable resources.
+    /// Whether the framework accepts revocable resources.
     pub revocable: bool,
-    /// Shared volumes, which several tasks may use at once.
+    /// Whether the framework accepts shared volumes, which several tasks may use at once.
     pub shared: bool,
-    /// Resources with refined reservations, that is, more than one in their stack.
+    /// Whether the framework accepts resources with refined reservations, that is, with more than
+    /// one reservation in their stack.
     pub refined: bool,
 }
 

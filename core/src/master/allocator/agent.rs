@@ -1,4 +1,4 @@
-//! The accounts of one agent: what is free, allocated and filtered.
+//! The allocator's bookkeeping for one agent: which resources are free, allocated and filtered.
 
 use super::AllocatorError;
 use super::accepts::{Accepts, Traits};
@@ -17,8 +17,8 @@ pub(super) const NOBODY: u32 = u32::MAX;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Holder {
     pub(super) client: u32,
-    /// The generation of the client's slot. If it is outdated, the client was removed, and no share
-    /// is charged.
+    /// The generation of the client's slot. If the slot has a newer generation by now, the client
+    /// was removed, and these resources count towards no share.
     pub(super) generation: u32,
     pub(super) held: Quantities,
 }
@@ -47,7 +47,7 @@ pub(super) struct Agent {
 
 const _: () = assert!(size_of::<Agent>() <= 184);
 
-/// The accounts that an allocation cycle does not read.
+/// The bookkeeping of an agent that an allocation cycle does not read.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Ledger {
     pub(super) id: AgentId,
@@ -56,7 +56,8 @@ pub(super) struct Ledger {
     /// The resources allocated beyond the total, because the total shrank or the agent
     /// re-registered with tasks that use more than it has.
     pub(super) deficit: Resources,
-    /// This agent's part of the sums in `Quotas`. `None` while no role has a quota.
+    /// What this agent contributes to the cluster-wide sums of free resources in `Quotas`. `None`
+    /// while no role has a quota.
     pub(super) counted: Option<Box<Counted>>,
     /// All allocated copies of shared volumes.
     pub(super) shared: Resources,
@@ -191,9 +192,10 @@ impl Agent {
         }
     }
 
-    /// Releases allocated `resources`: they reduce the deficit first, and the rest becomes free.
-    /// Tasks may have described their volumes differently, so the descriptions in the total are
-    /// restored. Changes nothing if the resources cannot have been allocated.
+    /// Releases allocated `resources`: they reduce the deficit first, and the rest becomes free. A
+    /// task may describe a volume differently than the agent does, so freed volumes get the
+    /// description from the agent's total again. Changes nothing if the resources cannot have been
+    /// allocated.
     pub(super) fn put_back(
         &mut self,
         resources: &Resources,

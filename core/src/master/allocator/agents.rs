@@ -228,7 +228,8 @@ impl Allocator {
         self.recount(slot);
     }
 
-    /// Whether an offer of this size reaches the general minimum.
+    /// Whether an offer of this size reaches the cluster-wide minimum for offers
+    /// (`min_allocatable`).
     pub(super) fn is_allocatable(&self, quantities: &Quantities) -> bool {
         let mut least = self.options.min_allocatable.iter();
         least.any(|least| quantities.contains(least))

@@ -8,9 +8,9 @@ use crate::resources::{Quantities, Resources};
 /// The stage of a cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
-    /// Only roles with unmet guarantees receive resources.
+    /// The first stage: only roles with unmet guarantees receive resources.
     Guarantees,
-    /// All roles receive resources.
+    /// The second stage: all roles receive resources.
     Everyone,
 }
 
@@ -44,8 +44,8 @@ impl Quotas {
         for item in bounded() {
             let name = &item.kind.name;
             if amounts.milli(name) > 0 {
-                // This resource was handled with an earlier item, since `all` contains the sum over
-                // all items.
+                // An earlier item had the same resource name. Its allowance was computed from
+                // `all`, the sum over all items with that name, so it covers this item too.
                 continue;
             }
             let there = all.milli(name);

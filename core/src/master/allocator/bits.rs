@@ -1,4 +1,4 @@
-//! Growing sets of small numbers, one bit each.
+//! Growable bit sets of small numbers.
 
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};

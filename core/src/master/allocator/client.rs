@@ -41,13 +41,13 @@ pub(super) struct Client {
     pub(super) suppressed: bool,
     /// Index of the quota that applies to the client in `Quotas::bounds`, or `UNBOUND`.
     pub(super) bound: u32,
-    /// Slots of all agents on which the client has filters, and perhaps of some where its filters
-    /// have expired.
+    /// The slots of all agents on which the client has offer filters. May also contain agents on
+    /// which the filters have already expired.
     pub(super) filtered: Bits,
     pub(super) conditions: Conditions,
 }
 
-/// The conditions of one client.
+/// The conditions that one client sets for its offers: minimum amounts, and agents to exclude.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Conditions {
     /// An offer must contain at least one of these; if the list is empty, any offer that is not
@@ -57,12 +57,13 @@ pub(super) struct Conditions {
     pub(super) excluded: Bits,
 }
 
-/// The clients that have conditions.
+/// The clients that have set conditions for their offers, such as minimum amounts or excluded
+/// agents.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Conditional {
     pub(super) clients: Bits,
-    /// The smallest minimum amounts of these clients. An agent that has less free than the general
-    /// minimum may still be of use to one of them.
+    /// The smallest of the minimum offer sizes that these clients have set. An agent with fewer
+    /// free resources than the cluster-wide minimum may still be offered to such a client.
     pub(super) minimums: Vec<Quantities>,
 }
 
@@ -95,7 +96,7 @@ impl Reservations {
         }
     }
 
-    /// Counts one more agent with reservations for `role`. Returns the role's slot.
+    /// Increments the number of agents with reservations for `role`. Returns the role's slot.
     pub(super) fn add(&mut self, role: &Role, clients: &Slots<Client>) -> u32 {
         if let Some(slot) = self.by_role.get(role) {
             self.entries.at_mut(*slot).agents += 1;
@@ -114,7 +115,7 @@ impl Reservations {
         slot
     }
 
-    /// Counts one agent less with reservations for the role in `slot`.
+    /// Decrements the number of agents with reservations for the role in `slot`.
     pub(super) fn remove(&mut self, slot: u32) {
         let entry = self.entries.at_mut(slot);
         assert!(entry.agents > 0, "added once for each removal");

@@ -93,8 +93,8 @@ impl Allocator {
         }
     }
 
-    /// Updates the records about clients with conditions. If the smallest minimum amounts have
-    /// changed, every agent is checked again.
+    /// Updates the set of clients that have conditions for offers. If the smallest minimum offer
+    /// sizes have changed, checks again which agents have enough free resources for an offer.
     fn on_conditions_changed(&mut self, client: u32) {
         let conditions = &self.clients.at(client).conditions;
         let some = *conditions != Conditions::default();

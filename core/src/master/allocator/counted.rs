@@ -1,10 +1,11 @@
-//! The free resources of an agent, as far as they count towards quotas.
+//! Sums up the free resources of an agent that count towards quotas.
 
 use crate::resources::{Quantities, Resource, Resources, Role, Value};
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// One agent's part of the sums that quotas are based on.
+/// What one agent contributes to the cluster-wide sums of free resources that quotas are checked
+/// against.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Counted {
     pub(super) unreserved: Quantities,
@@ -12,8 +13,8 @@ pub(super) struct Counted {
 }
 
 impl Counted {
-    /// The part of an agent with these free resources. Unreserved ones count only while the agent
-    /// is active.
+    /// Computes what an agent with these free resources contributes to the sums. Unreserved
+    /// resources count only while the agent is active.
     pub(super) fn of(free: &Resources, active: bool) -> Counted {
         let mut counted = Counted::default();
         // Skip ranges and sets: they have no amount and would leave empty entries.
@@ -42,7 +43,8 @@ impl Counted {
     }
 }
 
-/// Whether limits and the headroom apply to a resource: only to unreserved, non-revocable scalars.
+/// Whether a resource counts towards quota limits and towards the headroom, which is kept free for
+/// unmet guarantees. Only unreserved, non-revocable scalars do.
 pub(super) fn is_bounded(item: &Resource) -> bool {
     matches!(item.value, Value::Scalar(_))
         && item.kind.reservations.is_empty()

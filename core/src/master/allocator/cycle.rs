@@ -61,7 +61,7 @@ impl Allocator {
         assert!(self.tree.is_sorted(), "a cycle leaves no work");
     }
 
-    /// A cycle while no role has a quota.
+    /// Runs an allocation cycle for the case that no role has a quota.
     fn allocate_freely(&mut self, seed: u64, out: &mut Vec<Allocation>) {
         let mut candidates = core::mem::take(&mut self.candidates);
         self.gather(&mut candidates);
@@ -190,10 +190,12 @@ impl Allocator {
         self.ranked = ranked;
     }
 
-    /// Allocates the free resources of one agent with reservations or filters, part by part.
+    /// Allocates the free resources of one agent with reservations or filters. Several clients may
+    /// each receive a part of them.
     fn serve(&mut self, slot: u32, out: &mut Vec<Allocation>) {
-        // The loop is bounded: each allocation takes all that is reserved for at least one more
-        // role, or all of at least one more kind that only some frameworks accept.
+        // Bound the number of iterations. Each allocation takes either everything that is reserved
+        // for some role, or everything of some kind that only certain frameworks accept (revocable,
+        // shared, refined).
         let agent = self.agents.at(slot);
         let kinds = if agent.traits.items { KINDS } else { 1 };
         let parts = (agent.reserved.len() + 1) * kinds;
@@ -254,8 +256,9 @@ impl Allocator {
         }
         let mut eligible = core::mem::take(&mut self.eligible);
         self.collect_eligible(slot, &mut eligible);
-        // If the agent has not changed since the last cycle, no client accepted what was left of
-        // it. Skip the agent unless a client in `woken` is eligible now.
+        // If the agent has not changed since the last cycle (it is not `dirty`), no client accepted
+        // its remaining resources then. So skip it, unless a client that has changed since (one in
+        // `woken`) is eligible now.
         let skip = !self.dirty.has(slot) && !self.woken.is_empty() && !eligible.meets(&self.woken);
         let chosen = if skip {
             None
@@ -270,7 +273,7 @@ impl Allocator {
     pub(super) fn collect_eligible(&mut self, slot: u32, eligible: &mut Bits) {
         eligible.clear();
         if self.agents.at(slot).traits.items {
-            // The offer differs from client to client, so check each of them.
+            // The content of the offer depends on the client, so check each client individually.
             for client in self.active.iter() {
                 eligible.put(client, self.is_eligible(slot, client));
             }
@@ -285,8 +288,9 @@ impl Allocator {
                 .filters
                 .remove_blocked(eligible, &agent.free, agent.version);
         }
-        // Check these one by one: clients that may use reserved parts are offered more than others,
-        // and some clients have their own conditions for offers.
+        // Check two kinds of clients individually: those that may use the agent's reserved
+        // resources, because they are offered more than others, and those with their own conditions
+        // for offers.
         let mut special = Bits::new();
         for reserved in &self.agents.at(slot).reserved {
             special.add_all(self.reservations.clients(*reserved));

@@ -22,7 +22,7 @@ pub(super) const GROUPS_MAX: usize = 128;
 pub(super) struct Group {
     pub(super) refused: Resources,
     pub(super) expires: Time,
-    /// How many cycles had been run when the newest member joined.
+    /// The number of allocation cycles that had run when the last client was added to this group.
     cycle: u64,
     pub(super) clients: Bits,
     /// Whether the agent's free unreserved resources are contained in `refused`.
@@ -30,8 +30,8 @@ pub(super) struct Group {
 }
 
 impl Group {
-    /// Whether the cycle with this time and number removes the filter. A filter stays until one
-    /// cycle has used it.
+    /// Whether the allocation cycle with this time and number removes the filter. Even an expired
+    /// filter is kept until it has applied in at least one cycle.
     fn ends_in(&self, now: Time, cycle: u64) -> bool {
         self.expires <= now && self.cycle < cycle
     }
@@ -149,8 +149,9 @@ impl Filters {
         }
     }
 
-    /// The filters of `client` that block the `offered` part of `free`. `next` is the time and
-    /// number of the next cycle: filters that end with it are left out.
+    /// The filters of `client` that block the resources in `free` for which `offered` is true.
+    /// `next` is the time and number of the next cycle: filters that this cycle will remove are
+    /// left out.
     pub(super) fn blocking(
         &self,
         client: u32,

@@ -231,7 +231,8 @@ impl Allocator {
         named.map(|(_, client)| *client).collect()
     }
 
-    /// The client of an existing framework in `role`. Creates it, not subscribed, if it is missing.
+    /// The client that represents an existing framework in `role`. If the client does not exist, it
+    /// is created as not subscribed to the role.
     pub(super) fn client_for(&mut self, framework: FrameworkIndex, role: &Role) -> u32 {
         let entry = self.frameworks.at(framework.slot());
         if let Some(client) = entry.client(role) {
@@ -277,7 +278,8 @@ impl Allocator {
         }
     }
 
-    /// Makes the next cycle run at once, and consider unchanged agents for this client too.
+    /// Schedules the next cycle at once. For this client, that cycle also considers agents that
+    /// have not changed.
     pub(super) fn wake(&mut self, client: u32) {
         assert!(self.active.has(client), "only active clients can be woken");
         self.woken.set(client);

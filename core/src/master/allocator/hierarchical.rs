@@ -37,7 +37,7 @@ pub struct Allocator {
     /// Clients for which unchanged agents must be considered too, since the client is new, was
     /// revived or changed its conditions for offers.
     pub(super) woken: Bits,
-    /// Active agents that have enough free for an offer.
+    /// Active agents that have enough free resources for an offer.
     pub(super) available: Bits,
     /// Available agents that must be considered in the next cycle, because the agent or one of its
     /// filters changed since it was last considered.

@@ -1,5 +1,5 @@
-//! A simple reference model of the allocator for tests: without caches and change marks. It visits
-//! everything in every cycle and sums up every share from scratch.
+//! A simple reference model of the allocator for tests, without caches or change tracking. It
+//! visits everything in every cycle and computes every share from scratch.
 
 use super::allowance::Stage;
 use super::counted::{add_item, is_bounded};
@@ -32,7 +32,7 @@ pub(super) struct ModelAgent {
 pub(super) struct ModelFramework {
     pub(super) id: String,
     pub(super) active: bool,
-    /// Subscribed roles, and whether they are suppressed.
+    /// The roles to which the framework is subscribed, and for each whether offers are suppressed.
     pub(super) roles: BTreeMap<Role, bool>,
     pub(super) accepts: Accepts,
     pub(super) least: BTreeMap<Role, Vec<Quantities>>,
@@ -412,7 +412,8 @@ impl Model {
                 expires,
                 cycle: self.cycle,
             };
-            // The allocator keeps filters with equal resources and expiry in one group.
+            // Imitate the allocator, which keeps filters with equal resources and equal expiry in
+            // one group.
             for other in &mut self.filters {
                 if other.agent == agent && other.expires == expires && other.refused == *part {
                     other.cycle = self.cycle;

@@ -331,8 +331,8 @@ impl Pair {
         for (framework, role) in claims {
             if let Some(framework) = self.framework(*framework) {
                 let role = role_at(*role);
-                // Each claim is for all scalars that the role may have. With two claims, more is in
-                // use than the agent has.
+                // Each claim takes all scalar resources that its role may have. So two claims use
+                // more than the agent has in total.
                 let some = total.filter(|item| item.value.scalar().is_some());
                 used.push((framework, role.clone(), some.allocatable_to(&role)));
             }

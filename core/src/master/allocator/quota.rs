@@ -65,7 +65,8 @@ impl Allocator {
         Ok(())
     }
 
-    /// Computes all sums from scratch, after the quotas have changed.
+    /// Recomputes the sums of free and consumed resources from scratch, after the quotas have
+    /// changed.
     fn rebuild_quota(&mut self) {
         let clients: Vec<(u32, Role)> = self
             .clients
@@ -162,7 +163,7 @@ impl Allocator {
         self.tree.totals.quantities()
     }
 
-    /// What is missing from guarantees and cannot be provided from free resources.
+    /// The part of the unmet guarantees that the cluster's free resources cannot cover.
     #[must_use]
     pub fn headroom_lacking(&mut self) -> Quantities {
         self.refresh_quota();
@@ -187,7 +188,8 @@ impl Allocator {
     }
 }
 
-/// The sums of [`Quotas`], computed from scratch: what is free, and what is free and reserved.
+/// Recomputes the sums in [`Quotas`] from scratch. Returns the free unreserved resources, and the
+/// free reserved resources by role.
 pub(super) fn recounted(
     agents: &Records<AgentId, Agent>,
 ) -> (Quantities, BTreeMap<Role, Quantities>) {

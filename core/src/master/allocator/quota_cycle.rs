@@ -51,7 +51,8 @@ impl Allocator {
                 self.serve_within_quota(slot, Stage::Guarantees, &mut places, out);
             }
         }
-        // Use another random order, since the first stage has taken from the first agents.
+        // Use a new random order for the second stage, because the first stage has already
+        // allocated from the agents at the front of its order.
         for slot in self.ordered(mix(seed), &slots) {
             self.serve_within_quota(slot, Stage::Everyone, &mut places, out);
         }
@@ -67,7 +68,8 @@ impl Allocator {
         self.in_order(slots)
     }
 
-    /// Allocates the free resources of one agent in one stage, part by part.
+    /// Allocates the free resources of one agent in one stage. Several clients may each receive a
+    /// part of them.
     fn serve_within_quota(
         &mut self,
         slot: u32,
@@ -77,8 +79,8 @@ impl Allocator {
     ) {
         let mut eligible = core::mem::take(&mut self.eligible);
         let mut held_back = false;
-        // The loop is bounded: each allocation uses up an amount of the agent or of a quota, or a
-        // reservation, for one kind of resources.
+        // Bound the number of iterations. For one kind of resources, each allocation exhausts one
+        // of the agent's resources, one amount of a quota, or one reservation.
         let agent = self.agents.at(slot);
         let kinds = if agent.traits.items { KINDS } else { 1 };
         let rounds = 2 + agent.free.len() * (1 + self.quota.bounds.len()) * kinds;
@@ -152,7 +154,8 @@ impl Allocator {
         None
     }
 
-    /// What a client may have of an agent's free resources, cut to its allowance.
+    /// The part of an agent's free resources that a client may receive, reduced to what the quotas
+    /// allow (`allowance`).
     pub(super) fn fit(&self, terms: &Terms<'_>, allowance: &Allowance) -> Fitting {
         let free = terms.free;
         let role = terms.role;

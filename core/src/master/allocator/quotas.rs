@@ -21,7 +21,7 @@ pub(super) struct Bound {
     pub(super) clients: Bits,
     /// The role's consumption when it was last computed.
     pub(super) consumed: Quantities,
-    /// What was missing from the role's guarantees at that time.
+    /// The part of the role's guarantees that was unmet when `consumed` was last computed.
     pub(super) unmet: Quantities,
 }
 
@@ -36,7 +36,7 @@ pub(super) struct Quotas {
     pub(super) free: Quantities,
     /// The free reserved scalars of all agents, by top-level role.
     pub(super) reserved: BTreeMap<Role, Quantities>,
-    /// What is missing from all guarantees together.
+    /// The sum of the unmet guarantees of all roles.
     pub(super) required: Quantities,
     /// Clients of roles with unmet guarantees.
     pub(super) lacking: Bits,
@@ -57,7 +57,7 @@ pub(super) struct Quotas {
 pub(super) struct Breach {
     /// A role received more than its limit.
     pub(super) limit: Option<String>,
-    /// A role received what was missing from the guarantees of others.
+    /// A role received resources that were needed for the unmet guarantees of other roles.
     pub(super) guarantee: Option<String>,
 }
 
@@ -111,12 +111,13 @@ impl Quotas {
         (entry.consumed, entry.unmet) = (consumed, unmet);
     }
 
-    /// What is free beyond what must be kept for guarantees.
+    /// The free resources that remain after setting aside enough for all unmet guarantees.
     pub(super) fn surplus(&self) -> Quantities {
         self.free.saturating_sub(&self.required)
     }
 
-    /// Replaces one agent's part of the sums.
+    /// Updates the sums of free resources for one agent: subtracts its `old` contribution and adds
+    /// the `new` one.
     pub(super) fn swap(&mut self, old: Option<&Counted>, new: Option<&Counted>) {
         if let Some(new) = new {
             self.free.add(&new.unreserved);

@@ -188,7 +188,8 @@ mod tests {
         for more in 1..=7 {
             mix.add(shape("cpus:2;gpus:1"));
             fgd.update_typical(&mix);
-            // Seven of 107 are more than one in sixteen.
+            // The classes are updated once a sixteenth of the tasks have changed. The seventh new
+            // task reaches that threshold: 7 of 107.
             assert_eq!(fgd.typical().len(), if more < 7 { 1 } else { 2 });
         }
     }
@@ -208,8 +209,8 @@ mod tests {
             assert_eq!(allocator.typical(), classes);
             allocator.in_order(&[0, 1])[0]
         };
-        // The agent that cannot run the typical task comes first, so that the other one stays free
-        // for such tasks.
+        // The agent that cannot run the typical task is allocated first, so that the agent that can
+        // run it stays free for such tasks.
         assert_eq!([first(&[class(1, 4)]), first(&[class(4, 0)])], [1, 0]);
     }
 }

@@ -67,7 +67,7 @@ impl<Id, T> Records<Id, T> {
         &mut entry.expect("the slot is occupied").1
     }
 
-    /// Slot and value, lowest slot first.
+    /// Iterates over all slots with their values, lowest slot first.
     pub(super) fn iter(&self) -> impl Iterator<Item = (u32, &T)> {
         let entries = self.entries.iter().flatten();
         entries.map(|(index, value)| (index.slot(), value))

@@ -84,8 +84,9 @@ impl Share {
     fn raise(&mut self, amount: i64, total: i64, estimate: f64) {
         let gap = estimate - self.estimate;
         let tolerance = RELATIVE_ERROR * estimate.max(self.estimate);
-        // Skip resources that are not allocated or that the cluster lacks: all estimates may then
-        // be zero, and comparing them would decide nothing.
+        // Keep the current share if the new estimate is clearly smaller. Also skip resources that
+        // are not allocated or that the cluster lacks: both estimates may then be zero, and
+        // comparing them would decide nothing.
         if gap < -tolerance || amount == 0 || total == 0 {
             return;
         }

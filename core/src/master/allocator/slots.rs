@@ -68,7 +68,7 @@ impl<T> Slots<T> {
         value.expect("the slot is occupied")
     }
 
-    /// Slot and value, lowest slot first.
+    /// Iterates over all occupied slots with their values, lowest slot first.
     pub(super) fn iter(&self) -> impl Iterator<Item = (u32, &T)> {
         let entries = self.entries.iter().enumerate();
         entries.filter_map(|(slot, (_, value))| Some((slot as u32, value.as_ref()?)))

@@ -43,8 +43,8 @@ pub(super) struct Terms<'a> {
     /// What an offer must contain besides the minimum.
     pub(super) wanted: Option<&'a Wanted>,
     pub(super) waived: Waived,
-    /// Filters that the next cycle will remove are ignored if it runs at this time. `None` within a
-    /// cycle, which has removed them.
+    /// The time of the next cycle, for explanations: filters that this cycle will remove are
+    /// ignored. `None` during a cycle, which has already removed such filters.
     pub(super) next_cycle: Option<Time>,
 }
 
@@ -141,7 +141,8 @@ impl Allocator {
         Ok(())
     }
 
-    /// Whether an offer of this size reaches the client's own minimum, or else the general one.
+    /// Whether an offer of this size reaches the client's own minimum or, if the client has set
+    /// none, the cluster-wide minimum.
     pub(super) fn is_enough(&self, terms: &Terms<'_>, quantities: &Quantities) -> bool {
         let client = if terms.waived.minimum {
             None

@@ -14,23 +14,27 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// How long a new master waits for the stored leader after the first other instance has joined.
-/// All instances notice a change of master at about the same time.
+/// After a change of master, how long the new master waits for the instance that the registry
+/// records as the scheduler's leader. The wait starts when the first other instance joins, because
+/// all instances notice the change at about the same time.
 const RESUME_WITHIN: Duration = Duration::from_millis(600);
 
 /// Replaces [`RESUME_WITHIN`] if the stored leader's address accepts no connection. That instance
 /// has most likely exited, but a firewall may also block the masters from its port.
 const RESUME_UNREACHED_WITHIN: Duration = Duration::from_millis(120);
 
-/// Multiplies a leader's timeout if no other instance could replace it.
+/// The timeout for an unresponsive leading instance is multiplied by this factor if no other
+/// instance could replace it.
 const ALONE_FACTOR: u32 = 10;
 
 /// The state of the leadership.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Seat {
-    /// This master is new, and the stored leader has not joined it yet.
+    /// This master was just elected, and waits for the instance that the registry records as the
+    /// scheduler's leader.
     Reserved { since: Time, lasts: Duration },
-    /// No connected instance leads. The stored leader may continue if it joins first.
+    /// No connected instance leads. The instance that the registry records as the leader may
+    /// continue its term if it joins before another is elected.
     Vacant,
     /// The election of the instance on this connection is being stored.
     Electing { peer: Peer },
@@ -44,7 +48,7 @@ pub(super) struct Election {
     name: String,
     members: Members,
     seat: Seat,
-    /// The leader's address as the standbys have it.
+    /// The address of the leading instance that was last announced to the standby instances.
     announced: Option<String>,
 }
 
@@ -81,7 +85,7 @@ impl Election {
         }
     }
 
-    /// The stored leader's address accepts no connection.
+    /// Call this when a connection to the address of the recorded leading instance has failed.
     pub(super) fn on_not_listening(&mut self) {
         if let Seat::Reserved { lasts, .. } = &mut self.seat {
             *lasts = RESUME_UNREACHED_WITHIN;
@@ -117,7 +121,8 @@ impl Election {
         self.members.on_message(peer);
     }
 
-    /// `term` is the one that the instance requests to continue.
+    /// Handles an instance that joins. `term` is the number of the term that the instance asks to
+    /// continue as the leader, if any.
     pub(super) fn on_join(
         &mut self,
         peer: Peer,
@@ -137,7 +142,8 @@ impl Election {
             && stored.is_some_and(|stored| {
                 Some(stored.number) == term && stored.instance == member.instance()
             });
-        // If the stored leader has stepped down or was restarted, there is no reason to wait.
+        // A new instance at the recorded leader's address means that this leader has stepped down
+        // or was restarted, so there is no reason to wait for it.
         let is_replaced = stored.is_none_or(|stored| stored.address == member.address());
         self.members.insert(peer, member);
         if resumes {
@@ -173,7 +179,8 @@ impl Election {
         }
     }
 
-    /// The leader subscribes, so it has restored its state and handles requests.
+    /// Call this when the leading instance subscribes. It has then restored its state and handles
+    /// requests, so its address is announced to the standby instances.
     pub(super) fn on_ready(&mut self, cx: &mut Context<'_>) {
         if let Seat::Taken { peer, access } = &mut self.seat {
             access.on_restored();
@@ -227,7 +234,7 @@ impl Election {
             (Seat::Taken { peer, access }, Some(record)) if access.term() == part.term => {
                 (*peer, record)
             }
-            // The writer is no longer connected, or its term has ended.
+            // The instance that sent this write is no longer connected, or its term is over.
             _ => return,
         };
         if let Err(why) = result {
@@ -245,7 +252,8 @@ impl Election {
         };
         self.seat = Seat::Vacant;
         match result {
-            // The same batch may have removed the record.
+            // Check that the scheduler's record still exists: the batch that stored this election
+            // may also have removed the record.
             Ok(()) if self.members.contains(peer) && self.record(cx.registry()).is_some() => {
                 self.install(peer, "is elected for", cx);
             }
@@ -255,7 +263,8 @@ impl Election {
         }
     }
 
-    /// The record was removed. An instance may have joined since the operator's request.
+    /// Call this after an operator's removal of the scheduler's record is stored. Dismisses the
+    /// leading instance, if one has joined since the operator's request.
     pub(super) fn on_removed(&mut self, cx: &mut Context<'_>) {
         cx.notice(&self.name, String::from("an operator has removed it"));
         if let Some(peer) = self.leader() {

@@ -71,7 +71,7 @@ impl Members {
             .unwrap_or(0)
     }
 
-    /// The connection of a process.
+    /// The connection of the instance with this `instance` number, which identifies its process.
     pub(super) fn find(&self, instance: u64) -> Option<Peer> {
         let found = self.iter().find(|(_, member)| member.instance == instance);
         found.map(|(peer, _)| peer)
@@ -81,7 +81,8 @@ impl Members {
     /// instance that has stepped down has the newest connection, so it is elected only if there is
     /// no other.
     pub(super) fn candidate(&self) -> Option<(Peer, &Member)> {
-        // One interval may end between two pings of a healthy instance.
+        // Treat one interval without a message like none, because an interval may pass between two
+        // pings of a healthy instance.
         self.iter()
             .min_by_key(|(_, member)| member.silent.saturating_sub(1))
     }

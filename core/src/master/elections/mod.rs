@@ -43,9 +43,11 @@ pub const LISTENS_WITHIN: Duration = Duration::from_millis(100);
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Elections {
     by_name: BTreeMap<String, Election>,
-    /// When the next interval of silence is counted; `None` while no instance is connected.
+    /// When the current interval is over, and each instance's count of intervals without a message
+    /// is increased. `None` while no instance is connected.
     count_at: Option<Time>,
-    /// The schedulers whose stored leader accepted no connection, until an instance joins.
+    /// The schedulers whose recorded leading instance did not accept a connection. A name is
+    /// removed when an instance of that scheduler joins.
     not_listening: BTreeSet<String>,
 }
 
@@ -179,8 +181,9 @@ impl Elections {
         }
     }
 
-    /// Rejects a subscription as a replicated scheduler's framework, unless its leader sends it.
-    /// Returns under which name the call is handled.
+    /// Rejects a subscription under the framework id of a replicated scheduler, unless it comes
+    /// from that scheduler's leading instance. Returns the subscriber (principal and permissions)
+    /// as which the call is handled.
     fn admit(
         &mut self,
         peer: Peer,
@@ -272,7 +275,8 @@ impl Elections {
             return Err(Reject::Invalid(why));
         }
         let records = cx.registry().schedulers();
-        // Names that were removed, or never stored, must not count against the limit.
+        // Drop unused elections of schedulers that the registry has removed or never stored, so
+        // that they do not count against `SCHEDULERS_MAX`.
         self.by_name
             .retain(|name, election| records.contains_key(name) || !election.is_unused());
         if !self.by_name.contains_key(name) && !records.contains_key(name) {

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 /// The response to a fetch ends with the first entry that brings it to this size.
 const CHUNK_BYTES: u64 = 1 << 20;
 
-/// A leader sends nothing while it restores its state. Its timeout grows by one interval for each
-/// such amount of state.
+/// A leading instance sends nothing while it restores its state. So its timeout is extended by one
+/// interval for every this many bytes of state.
 const RESTORED_BYTES_PER_INTERVAL: u64 = 2 << 20;
 
 /// What the master tracks for the connection of a leading instance.

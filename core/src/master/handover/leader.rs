@@ -1,4 +1,5 @@
-//! How the leader answers followers that count stranded agents.
+//! How the leader answers followers that report stranded agents: agents that reach the follower but
+//! not the leader.
 
 use super::stranded::Registrations;
 use super::{ATTEMPT, COUNT_EVERY, TRIAL_SHARE};
@@ -14,32 +15,34 @@ use crate::time::Time;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// How long no agent is marked unreachable after a warning. A stranded agent is redirected again
-/// within this time.
+/// After a follower's warning about stranded agents, the leader marks no agent unreachable for this
+/// long. An agent that is still stranded is redirected again within this time.
 const POSTPONED_BY: Duration = ATTEMPT.saturating_mul(2);
 
-/// After this time, warnings no longer postpone anything, because evidently no follower can take
-/// over.
+/// The longest time for which repeated warnings postpone marking agents unreachable. If no follower
+/// has taken over by then, evidently none can.
 const POSTPONED_MAX: Duration = Duration::from_secs(60);
 
 /// A follower that takes over does so within this time after the leader's answer.
 const TAKES_OVER_WITHIN: Duration = Duration::from_millis(100);
 
-/// What the leader stores about its followers' counts.
+/// What the leader stores about its followers' warnings and requests, which report stranded agents.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Warned {
     /// When the last warning arrived.
     at: Option<Time>,
     /// The agents that have sent their registration to this leader, while it received warnings.
     registrations: Registrations,
-    /// The first and the last time of the latest series of postponements.
+    /// When the current series of warnings first and last postponed marking agents unreachable.
     postponed: Option<(Time, Time)>,
-    /// The last request that was answered: its sender, its count, and when it arrived.
+    /// The last request for a hand-over that this leader answered: its sender, its number of
+    /// stranded agents, and when it arrived.
     answered: Option<(MasterId, u32, Time)>,
 }
 
 impl MasterNode {
-    /// Call this for each message of an agent. Only a leader has received warnings.
+    /// Call this for each message of an agent. Registrations are recorded only while followers send
+    /// warnings, so only on a leader.
     pub(in crate::master) fn on_registration(&mut self, now: Time, message: &agent::ToMaster) {
         let warned = &mut self.handover.warned;
         if warned.at.is_some_and(|at| now.since(at) < POSTPONED_BY) {
@@ -47,7 +50,8 @@ impl MasterNode {
         }
     }
 
-    /// A follower has recently redirected this many agents.
+    /// Handles a follower's warning that it has recently redirected `redirected` agents to this
+    /// leader.
     pub(super) fn on_warning(&mut self, now: Time, redirected: u32) {
         let kept = 2 * self.round();
         let MasterState::Leading(serving) = &mut self.state else {

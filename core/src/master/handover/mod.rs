@@ -36,17 +36,21 @@ use leader::Warned;
 use serde::{Deserialize, Serialize};
 use stranded::Registrations;
 
-/// A request for a hand-over is a pre-vote whose number has this bit, and the count of stranded
-/// agents in its low bits. Masters of earlier releases answer it as any other pre-vote.
+/// A request for a hand-over is sent as a pre-vote whose `attempt` number has this bit set, and
+/// contains the number of stranded agents in its low bits. Masters of earlier releases answer it
+/// like any other pre-vote.
 const REQUEST: u64 = 1 << 63;
 
-/// A warning has this bit too, and the count of all recently redirected agents.
+/// A warning is sent like a [`REQUEST`], with one more bit set. Its low bits contain the number of
+/// all recently redirected agents.
 const WARNING: u64 = REQUEST | 1 << 62;
 
-/// Redirects do not count for this long after a change of the leader: all agents look for it then.
+/// After a change of leader, redirects are not counted for this long, because all agents are
+/// searching for the new leader then.
 const SETTLES_WITHIN: Duration = Duration::from_secs(3);
 
-/// The longest pause between two counts of a follower that has recently redirected any agent.
+/// The longest time between two counts of the stranded agents, on a follower that has recently
+/// redirected any agent.
 const COUNT_EVERY: Duration = Duration::from_secs(1);
 
 /// The longest time that an agent spends on one master before it tries the next, by default.
@@ -59,8 +63,9 @@ const RETRY: (Duration, Duration) = (Duration::from_secs(20), Duration::from_sec
 /// agents may lose their leader through it.
 const TRIAL_SHARE: usize = 4;
 
-/// The wait after a trial that did not bring all agents back. A new leader has marked the missing
-/// ones unreachable long before, by default.
+/// How long a master waits before another trial takeover, if not all agents registered with it
+/// after the last one. With the default timeouts, the missing agents are marked unreachable long
+/// before that.
 const TRIAL_AGAIN_AFTER: Duration = Duration::from_secs(3600);
 
 /// A follower's request for the leadership.
@@ -69,7 +74,8 @@ struct Request {
     stranded: u32,
     /// Whether the registry proves that the leader reaches fewer agents.
     is_proven: bool,
-    /// Whether this master takes over without that proof, to find out if all agents reach it.
+    /// Whether this master takes over on trial, without the proof in `is_proven`, to find out
+    /// whether all agents reach it.
     is_trial: bool,
     answered: Votes,
     may_take_over: bool,
@@ -86,12 +92,14 @@ pub(super) struct Handover {
     /// Since when at least one agent has been stranded.
     stranded_since: Option<Time>,
     request: Option<Request>,
-    /// How many agents were stranded at this master's last takeover, until as many have registered.
+    /// How many agents were stranded at this master's last takeover. Reset to `None` once that many
+    /// agents have registered with it.
     expected: Option<u32>,
     /// Takeovers since the last one that brought the agents back.
     attempts: u32,
     retry_at: Time,
-    /// When this master last took over on trial, until all agents have registered with it.
+    /// When this master last took over on trial. Reset to `None` once all agents have registered
+    /// with it.
     tried_at: Option<Time>,
     warned: Warned,
 }
@@ -101,7 +109,8 @@ impl Handover {
         self.count_at
     }
 
-    /// Resets the counts, because redirects to one leader prove nothing about the next.
+    /// Resets the counts of redirected agents: that an agent did not reach the previous leader does
+    /// not mean that it cannot reach the new one.
     pub(super) fn on_leader_changed(&mut self, now: Time) {
         self.leader_since = now;
         self.redirected = Registrations::default();
@@ -142,12 +151,13 @@ impl MasterNode {
         }
     }
 
-    /// A stranded agent returns to each master within this time.
+    /// The longest time that an agent needs to try all masters once. A stranded agent contacts this
+    /// master again within that time.
     fn round(&self) -> Duration {
         ATTEMPT * self.log.membership().count() as u32
     }
 
-    /// Returns the request to send, if one is due.
+    /// Counts the stranded agents. Returns the request for a hand-over to send, if one is due.
     fn count_stranded(&mut self, now: Time) -> Option<Request> {
         let round = self.round();
         let membership = self.log.membership();
@@ -168,8 +178,8 @@ impl MasterNode {
         if now < since + wait || now < handover.retry_at {
             return None;
         }
-        // Agents do not report that they reach the leader again. Only a new redirect shows that the
-        // fault still lasts.
+        // Agents do not report it when they reach the leader again. Only a recent redirect shows
+        // that they are still stranded.
         let lasts = now.since(census.latest) <= COUNT_EVERY;
         let admitted = self.registry.admitted().len();
         let at_risk = admitted - census.others as usize;
@@ -244,13 +254,14 @@ impl MasterNode {
         membership.vote(&mut request.answered, from);
         let is_trial = request.is_trial;
         request.may_take_over |= from == leader && (granted || request.is_proven || is_trial);
-        // Without a quorum this master would end the leadership, and could not begin its own.
+        // Require answers from a quorum. Without one, this master would depose the leader but could
+        // not be elected itself.
         if !request.may_take_over || !membership.is_quorum(request.answered) {
             return;
         }
         handover.request = None;
         self.feed_log(out.now, log::Input::TakeOver);
-        // The log does not campaign while it lacks a vote or entries.
+        // The log ignores `TakeOver` if this replica may not vote or has not caught up.
         if self.log.proposing().is_none() {
             return;
         }

@@ -15,8 +15,9 @@ use serde::{Deserialize, Serialize};
 /// two happen when a new leader is slow to register a large cluster.
 const REDIRECTS_MIN: u32 = 3;
 
-/// The shortest time between the first and the last of these redirects. An agent whose connections
-/// are refused tries all masters several times a second.
+/// An agent counts as stranded only if at least this much time lies between its first and its last
+/// redirect. The number of redirects alone is not enough, because an agent whose connections are
+/// refused tries all masters several times a second.
 const STRANDED_AFTER: Duration = Duration::from_secs(10);
 
 /// The maximum number of recorded agents. Additional agents are not counted.
@@ -27,12 +28,12 @@ enum Identity {
     Id(AgentId),
     /// An agent that has no id yet.
     Nonce(u64),
-    /// An agent identified by its host's certificate, and whether it is admitted. A compromised
-    /// host can invent any number of ids and nonces.
+    /// An agent identified by the host in its certificate, and whether the agent is admitted. The
+    /// host is used because a compromised host can invent any number of agent ids and nonces.
     Host(u64, bool),
 }
 
-/// The registrations of one run of an agent.
+/// The attempts to register that an agent has sent to this master since the agent's last start.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Attempts {
     run: AgentRun,
@@ -47,12 +48,13 @@ impl Attempts {
     }
 }
 
-/// The result of a count.
+/// How many agents are stranded (they reach this follower but not the leader), and how many are
+/// not.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Census {
     /// Agents that reach this master and not the leader.
     pub(super) stranded: u32,
-    /// All other admitted agents. The leader reaches at most these.
+    /// The number of admitted agents that are not stranded. The leader reaches at most this many.
     pub(super) others: u32,
     /// When a stranded agent was last redirected.
     pub(super) latest: Time,
@@ -115,12 +117,13 @@ impl Registrations {
         true
     }
 
-    /// Forgets the agents that have sent nothing for the time `kept`.
+    /// Removes the agents that have not sent a registration within the last `kept`.
     pub(super) fn forget(&mut self, now: Time, kept: Duration) {
         self.0.retain(|_, agent| now.since(agent.last) < kept);
     }
 
-    /// Counts the stranded agents, if all these registrations were redirected.
+    /// Counts the stranded agents. Call this only on a follower: it assumes that every recorded
+    /// registration was answered with a redirect.
     pub(super) fn count(&self, registry: &Registry) -> Census {
         let admitted = registry.admitted();
         let mut census = Census {

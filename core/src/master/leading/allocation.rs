@@ -20,8 +20,11 @@ struct Pause {
 }
 
 /// Which resources are allocated to which framework. Offered and used resources both count as
-/// allocated. If the allocator is full and rejects an agent or framework, the leader still keeps
-/// it, but it takes no part in offers: later changes of it are rejected as well, and ignored here.
+/// allocated.
+///
+/// If the allocator has reached its limits and rejects an agent or framework, the leader still
+/// keeps that agent or framework, but it takes no part in offers. The allocator also rejects later
+/// changes to it, and this wrapper ignores those errors.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Allocation {
     allocator: Allocator,
@@ -59,7 +62,7 @@ impl Allocation {
         self.now = now;
     }
 
-    /// When the next allocation cycle is due, at `soon` at the earliest: the delay lets one cycle
+    /// When the next allocation cycle is due, but not before `soon`. This delay lets one cycle
     /// handle all changes that happen together.
     pub fn due(&self, soon: Time) -> Option<Time> {
         if let Some(pause) = self.pause {
@@ -69,8 +72,8 @@ impl Allocation {
         if self.freed { Some(soon) } else { regular }
     }
 
-    /// While no offers are made: how many agents there are, how many there must be, and when offers
-    /// start in any case.
+    /// While offers are paused: how many agents are registered, how many must be, and when offers
+    /// start even without them. Otherwise `None`.
     pub fn paused(&self) -> Option<(usize, usize, Time)> {
         let pause = self.pause?;
         let paused = self.now < pause.until;
@@ -275,7 +278,8 @@ impl Allocation {
         }
     }
 
-    /// Whether a role may have exceeded its quota limits since the last call.
+    /// Whether quotas are set and a role may have exceeded its limits since the last call. Resets
+    /// the flag.
     pub fn take_pressed(&mut self) -> bool {
         core::mem::take(&mut self.may_exceed_limits) && self.allocator.has_quota()
     }

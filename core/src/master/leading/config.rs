@@ -53,15 +53,16 @@ pub struct Config {
     pub offer_timeout: Option<Duration>,
     /// How often subscribed frameworks receive a heartbeat.
     pub heartbeat_interval: Duration,
-    /// By how much each change of leader may extend a failover timeout. A scheduler's absence is
-    /// stored in the registry after this time. While any scheduler is absent, the time that masters
-    /// have led is stored at this interval.
+    /// The most by which each change of leader may extend a framework's failover timeout. A
+    /// scheduler's absence is stored in the registry once it has lasted this long. While any
+    /// scheduler is absent, the clock for these timeouts (the total time that masters have led) is
+    /// stored at this interval.
     pub failover_precision: Duration,
     /// How many ended frameworks are kept for display.
     pub max_completed_frameworks: usize,
     /// How many ended tasks of each framework are kept for display.
     pub max_completed_tasks_per_framework: usize,
-    /// How many tasks of each framework are kept that are on unreachable agents.
+    /// For each framework, how many tasks on unreachable agents are kept.
     pub max_unreachable_tasks_per_framework: usize,
     /// The masters' region, as named in agents' domains. Agents in other regions are offered only
     /// to region-aware frameworks.
@@ -80,7 +81,8 @@ impl Config {
         self.agent_ping_timeout * self.max_agent_ping_timeouts
     }
 
-    /// How long agents may take to re-register after a change of leader, if most of them do.
+    /// How long agents may take to re-register after a change of leader, provided that most agents
+    /// have re-registered.
     #[must_use]
     pub fn failover_timeout(&self) -> Duration {
         match self.agent_failover_timeout {

@@ -98,7 +98,8 @@ enum Timer {
     Ping(AgentIndex),
     /// The framework's failover timeout expires.
     Failover(FrameworkIndex),
-    /// Schedulers that are absent for long enough are stored as absent in the registry.
+    /// Records schedulers as absent in the registry once they have been disconnected for long
+    /// enough.
     Absences,
     /// The next heartbeat of a framework's event stream is due.
     Heartbeat(FrameworkIndex),
@@ -157,8 +158,9 @@ fn prefix(cluster: u64, ballot: Ballot) -> Arc<str> {
 }
 
 impl Leading {
-    /// `ballot` is the one that `me` was elected with. `registry` is the state that the masters
-    /// agreed on at that time, including this leader's own record.
+    /// Creates the state of a new leader. `ballot` is the ballot with which `me` was elected.
+    /// `registry` is the state that the masters agreed on at that time, which already records `me`
+    /// as the leader.
     #[must_use]
     pub fn new(
         config: &Config,
@@ -216,7 +218,8 @@ impl Leading {
         }
     }
 
-    /// Takes over the changes of the cluster's mode and hosts.
+    /// Updates the leader's copy of the access state, such as the cluster's security mode and
+    /// hosts, if it has changed in the registry.
     pub(super) fn follow_access(&mut self, registry: &Registry) {
         if self.access.revision != registry.access().revision {
             self.access = registry.access().clone();

@@ -238,8 +238,8 @@ pub enum Probe {
     DuplicateTaskKilled,
     /// A known task was missing in an agent's report, so the agent is asked for the task's state.
     TaskMissingInReport,
-    /// An agent's latest report lacks a task that an older report, which arrived late, had listed:
-    /// the task ended in between.
+    /// A task is missing from an agent's latest report, although an older, delayed report had
+    /// listed it. The task finished between the two reports.
     TaskOverBefore,
     /// A subscription was repeated over the same connection.
     SubscribedAgain,

@@ -21,8 +21,8 @@ use serde::{Deserialize, Serialize};
 struct Progress {
     /// The first position of the next chunk.
     awaited: Position,
-    /// When that chunk was first requested. In a complete promise: when the last chunk was first
-    /// requested.
+    /// When the awaited chunk was first requested. Once the promise is complete: when its last
+    /// chunk was first requested.
     asked: Time,
     /// The last chunk has arrived.
     complete: bool,
@@ -65,9 +65,9 @@ pub(super) struct Campaign {
     pub give_up_at: Time,
     progress: BTreeMap<MasterId, Progress>,
     adopted: BTreeMap<Position, Adopted>,
-    /// The incarnations that the acceptors have recorded.
+    /// The latest incarnation of each master, as recorded by the acceptors that have answered.
     pub lives: Lives,
-    /// The living leader that this campaign replaces, if any.
+    /// The leader that this campaign replaces although it is still alive, if any.
     replaces: Option<MasterId>,
 }
 
@@ -87,13 +87,14 @@ impl Campaign {
         }
     }
 
-    /// Makes this a campaign against the living `leader`.
+    /// Marks this campaign as a takeover from `leader`, which is still alive.
     pub fn replace(&mut self, leader: MasterId) {
         self.replaces = Some(leader);
     }
 
-    /// Whether `master` may receive the prepare. A living leader must have promised before any
-    /// other is asked: its lease is valid, so only its promise shows that it has stopped acting.
+    /// Whether `master` may receive the prepare. In a takeover, the current leader must promise
+    /// before any other master is asked: its lease is still valid, so only its promise shows that
+    /// it has stopped acting.
     pub fn may_ask(&self, master: MasterId) -> bool {
         self.replaces
             .is_none_or(|leader| leader == master || self.progress.contains_key(&leader))

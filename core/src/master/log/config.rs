@@ -60,12 +60,12 @@ pub struct Config {
     pub lease_timeout: Duration,
     /// A follower suspects its leader after a random time without messages. This is the minimum.
     pub election_timeout_min: Duration,
-    /// The maximum of the same random time.
+    /// A follower suspects its leader after a random time without messages. This is the maximum.
     pub election_timeout_max: Duration,
     /// When the connection to the leader breaks, a follower suspects the leader within this time.
     pub link_broken_delay_max: Duration,
-    /// An unsuccessful pre-vote or campaign is repeated after a random time between half of this
-    /// and all of it.
+    /// An unsuccessful pre-vote or campaign is repeated after a random delay of 50 % to 100 % of
+    /// this duration.
     pub campaign_retry: Duration,
     /// A candidate gives up if no quorum has promised within this time.
     pub campaign_timeout: Duration,
@@ -78,8 +78,8 @@ pub struct Config {
     /// If an append is not chosen within this time, its outcome is unknown and the leader steps
     /// down.
     pub store_timeout: Duration,
-    /// A replica that does not vote yet repeats its requests after a random time between half of
-    /// this and all of it.
+    /// A replica that does not vote yet repeats its requests after a random delay of 50 % to 100 %
+    /// of this duration.
     pub recovery_retry: Duration,
     /// If a peer does not answer a fetch within this time, another one is asked.
     pub fetch_timeout: Duration,
@@ -93,7 +93,8 @@ pub struct Config {
     pub batch_actions_max: usize,
     /// How many bytes of actions one message may contain. A single larger action is sent alone.
     pub batch_bytes_max: usize,
-    /// How many appends may wait for the window. Further ones are rejected.
+    /// How many appends may be queued while the maximum number of messages is in flight. Further
+    /// appends are rejected.
     pub queue_max: usize,
     /// The size of the largest value that can be appended.
     pub value_bytes_max: usize,
@@ -112,8 +113,8 @@ pub struct Config {
     /// How many entries are applied between two snapshots. If the entries are large, a snapshot is
     /// taken earlier.
     pub snapshot_every: u64,
-    /// How many learned entries are kept although a snapshot contains them. A peer that is only
-    /// slightly behind can fetch these instead of the snapshot.
+    /// How many learned entries are kept although a snapshot already contains them. A peer that is
+    /// only slightly behind can fetch these entries instead of the snapshot.
     pub retain: u64,
     /// How many entries a leader keeps in memory while no snapshot is taken. Above that, it rejects
     /// appends.

@@ -44,7 +44,8 @@ pub(super) enum Phase {
 pub(super) struct Leading {
     pub pipeline: Pipeline,
     pub lease: Lease,
-    /// A new leader that is not elected yet needs no lease before this time.
+    /// Until this time, a coordinator that is not elected yet does not step down for lack of a
+    /// lease.
     pub elected_by: Time,
     pub fences: Fences,
     /// For each master, when the latest heartbeat that it answered was sent, and the incarnation
@@ -55,8 +56,8 @@ pub(super) struct Leading {
     /// The membership that this coordinator has proposed but not learned yet.
     pub changing: Option<Arc<Membership>>,
     pub heartbeat_at: Time,
-    /// Values up to here may have been accepted earlier. They are proposed again, and must be
-    /// chosen before this coordinator is elected.
+    /// Positions up to this one may hold values that were accepted under earlier leaders. These
+    /// values are proposed again, and must be chosen before this coordinator is elected.
     pub fill_through: Position,
     /// When this coordinator was elected; `None` before.
     pub acting_since: Option<Time>,
@@ -82,8 +83,8 @@ impl Coordinator {
         }
     }
 
-    /// Checks that a message of `from` belongs to `ballot`, and that the sender's votes count. Then
-    /// returns the state for proposing. A sender whose incarnation is superseded is informed.
+    /// Returns the state for proposing, if a message of `from` belongs to `ballot` and the sender's
+    /// votes count. If the sender's incarnation is superseded, tells the sender so.
     pub fn leading_for(
         &mut self,
         ballot: Ballot,

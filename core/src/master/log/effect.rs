@@ -51,8 +51,8 @@ pub enum Input {
     /// The owner cannot lead. A leader or candidate gives up, as if another master were elected,
     /// and does not campaign again before an election timeout has passed. A follower ignores this.
     StepDown,
-    /// The owner requests to replace a living leader. Ignored unless this replica votes, receives
-    /// the leader's heartbeats, and has caught up with it.
+    /// The owner requests to take over from a leader that is still alive. Ignored unless this
+    /// replica votes, receives the leader's heartbeats, and has caught up with it.
     TakeOver,
     /// The owner requests a change of the masters. Answered at once by [`Effect::Changed`]. The
     /// owner repeats the request until the answer is final.
@@ -88,7 +88,7 @@ pub enum Effect {
         lane: Lane,
         /// The number of the write in its lane, counted from 1 after each start.
         sequence: WriteSequence,
-        /// The message.
+        /// What to write.
         write: Write,
     },
     /// Apply a learned entry to the state machine, on the leader and on followers alike. Entries
@@ -97,7 +97,7 @@ pub enum Effect {
     Apply {
         /// The entry's position in the log.
         position: Position,
-        /// The message.
+        /// The entry's content.
         action: Action,
     },
     /// Replace the state machine's state by a snapshot.
@@ -144,7 +144,7 @@ pub enum Effect {
     Rejected {
         /// The token of the [`Input::Append`].
         token: u64,
-        /// Why the master was demoted.
+        /// Why the append failed.
         why: Reject,
     },
     /// The state of a requested change of the masters.
@@ -201,7 +201,7 @@ pub enum Demotion {
     Behind,
     /// This replica's votes no longer count, so it must join again as a new incarnation.
     LostVotes,
-    /// The owner requested it.
+    /// The owner of the log requested it, with [`Input::StepDown`].
     SteppedDown,
     /// The voting masters have changed, and this master did not propose it; or this master was
     /// removed.
@@ -261,15 +261,15 @@ pub enum Notice {
     CampaignFailed {
         /// The campaign's ballot.
         ballot: Ballot,
-        /// Why the master was demoted.
+        /// Why the campaign failed.
         why: Demotion,
     },
     /// A quorum has promised. The new leader proposes the values again that this quorum had
     /// accepted.
     Filling {
-        /// The first position.
+        /// The first position that is proposed again.
         first: Position,
-        /// The last position.
+        /// The last position that is proposed again.
         last: Position,
     },
     /// No acceptor in the quorum has a value at this position, so the leader proposes a NOP.
@@ -299,7 +299,7 @@ pub enum Notice {
     },
     /// A snapshot is durable and the entries that it covers are gone.
     Truncated {
-        /// The first position left.
+        /// The first position that is still in the log.
         begin: Position,
     },
     /// Too few masters have a vote, so no leader can be elected.
@@ -353,7 +353,7 @@ pub enum Notice {
     BallotRefused {
         /// The sender.
         from: MasterId,
-        /// The highest ballot seen before.
+        /// The highest ballot that this replica had seen before the message.
         met: Ballot,
     },
     /// The values that a damaged journal had lost were fetched from peers.

@@ -76,12 +76,12 @@ impl Entries {
         self.ring[offset] = Some(entry);
     }
 
-    /// Moves the start back to `begin`, for truncated entries that are needed again. The caller
-    /// limits how many these may be.
+    /// Moves the start of the log back to `begin`, so that truncated entries that are needed again
+    /// can be stored. The caller limits how far back that may be.
     pub fn reopen(&mut self, begin: Position) {
         assert!(begin > Position::ZERO, "positions start at 1");
         while self.begin > begin {
-            // An empty ring stays empty: its last element must be an entry.
+            // Add no `None` to an empty ring, because the ring's last element must never be `None`.
             if !self.ring.is_empty() {
                 self.ring.push_front(None);
             }

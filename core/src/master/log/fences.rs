@@ -100,9 +100,9 @@ impl Fences {
         round.granted
     }
 
-    /// The masters have changed. Rounds without a quorum start again and ask the new masters.
-    /// Completed rounds remain valid: the new membership lists their incarnations, so every master
-    /// that counts votes under it has them.
+    /// Call this when the membership has changed. Joins without a quorum start again and ask the
+    /// new masters. Completed joins remain valid: the new membership lists their incarnations, so
+    /// every master that counts votes under that membership has a record of them.
     pub fn restart(&mut self, now: Time) {
         for round in self.rounds.values_mut().filter(|round| !round.granted) {
             round.votes = Votes::default();

@@ -49,14 +49,15 @@ pub(super) struct Fetch {
 }
 
 impl Fetch {
-    /// `peer` has learned everything up to `through`, and this replica must catch up to there.
+    /// Records that `peer` has learned everything up to `through`, and that this replica must catch
+    /// up to that position.
     pub fn want(&mut self, peer: MasterId, through: Position) {
         self.know(peer, through);
         self.target = self.target.max(through);
     }
 
-    /// `peer` has learned everything up to `through`. The replica does not need to catch up because
-    /// of this call.
+    /// Records that `peer` has learned everything up to `through`, without requiring this replica
+    /// to catch up.
     pub fn know(&mut self, peer: MasterId, through: Position) {
         let known = self.known.entry(peer).or_default();
         *known = (*known).max(through);
@@ -124,7 +125,8 @@ impl Fetch {
     /// `from` answered a request, and has learned up to `has`. Returns false if no answer from it
     /// was expected.
     pub fn on_answer(&mut self, from: MasterId, has: Position) -> bool {
-        // A peer that lost its disk has less than it reported before.
+        // Overwrite the peer's position even if it is lower than before, because the peer may have
+        // lost its disk.
         self.known.insert(from, has);
         let most = self.known.values().copied().max();
         self.target = self.target.min(most.unwrap_or(Position::ZERO));

@@ -15,10 +15,10 @@ const KEPT_MAX: usize = 1 << 13;
 /// How many of the kept digests are sent to a peer that compares them.
 const SHOWN_MAX: usize = 1 << 12;
 
-/// The digest at all positions that were migrated from wire version 1, which had no digests. Its
-/// masters took their snapshots at different positions, so they could not compute equal digests.
-/// These positions start with a membership of epoch zero, and end when a leader writes the first
-/// membership.
+/// The fixed digest of all positions that were migrated from wire version 1, which had no digests.
+/// Masters of that version took their snapshots at different positions, so they cannot compute
+/// equal digests for these positions. The migrated positions start with a membership of epoch zero,
+/// and last until a leader writes the first real membership.
 pub const DIGEST_OF_VERSION_1: u64 = 1;
 
 /// The digests at the last learned positions.
@@ -27,7 +27,8 @@ pub(super) struct History {
     /// The last digest is the one at `through`.
     digests: VecDeque<u64>,
     through: Position,
-    /// Set when the positions of wire version 1 have ended, so that a snapshot is taken.
+    /// Set when the history has passed the last position that was migrated from wire version 1. It
+    /// triggers a snapshot.
     pub has_left_version_1: bool,
     #[serde(skip)]
     pub reader: Reader,

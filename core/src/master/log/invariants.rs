@@ -112,8 +112,8 @@ fn truncated_is_learned(node: &Node) -> Result<(), String> {
     let begin = node.begin();
     let covered = node.compaction.through();
     if node.replica.lacks_learned_values() {
-        // A damaged disk lost the snapshot that replaced the truncated entries. The replica fetches
-        // it from a peer.
+        // The check does not apply: a damaged disk lost the snapshot that replaced the truncated
+        // entries, and the replica is fetching it from a peer.
         return Ok(());
     }
     if begin > node.learned_through().next() || begin > covered.next() {

@@ -16,13 +16,13 @@ use serde::{Deserialize, Serialize};
 )]
 pub struct Incarnation(pub u64);
 
-/// The order of a replica's incarnations: by the ballot of the leader that had them recorded, then
-/// by that leader's own count.
+/// Orders the incarnations of a replica: first by the ballot of the leader that asked the masters
+/// to record the incarnation, then by that leader's counter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Stamp {
     /// The ballot of the leader that asks the other masters to record the incarnation.
     pub ballot: Ballot,
-    /// The number of this incarnation among all that this leader has had recorded.
+    /// A counter that the leader increases for each incarnation that it asks the masters to record.
     pub count: u64,
 }
 

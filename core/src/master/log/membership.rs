@@ -22,15 +22,16 @@ pub enum MembershipError {
     /// More than [`MASTERS_MAX`].
     #[error("{0} masters are too many: at most {MASTERS_MAX}")]
     Many(usize),
-    /// The same number twice.
+    /// The list contains the same master id twice.
     #[error("{0} is listed twice")]
     Twice(MasterId),
-    /// The number belonged to a master that was removed.
+    /// The id belonged to a master that was removed.
     #[error("{0} was removed earlier, and numbers are not used again: choose a new number")]
     Removed(MasterId),
 }
 
-/// The time in which a number belonged to a master, counted in changes of the membership (epochs).
+/// The range of epochs in which an id belonged to a master. Each change of the membership starts a
+/// new epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Term {
     first: u64,
@@ -46,10 +47,12 @@ pub struct Membership {
     /// Identifies the cluster. Drawn at random by the first leader, and again by a rescue.
     #[serde(rename = "history")]
     cluster_id: u64,
-    /// For every number ever used, when it belonged to a master. Starts with epoch 1.
+    /// For every master id that was ever used, the epochs in which it was a member. The records
+    /// start with epoch 1.
     terms: BTreeMap<MasterId, Term>,
-    /// The incarnations that were recorded before this entry. The masters that recorded them may
-    /// have been removed, so a majority of this membership may lack them.
+    /// The incarnations that were recorded before this membership entry. They are listed here
+    /// because the masters that recorded them may have been removed since, so that a majority of
+    /// this membership may have no other record of them.
     lives: Lives,
 }
 
@@ -129,10 +132,10 @@ impl Membership {
         Ok(next)
     }
 
-    /// The next membership, with one master less.
+    /// The next membership, without `master`.
     ///
     /// # Errors
-    /// When `master` is the last one.
+    /// When `master` is the only member.
     pub fn without(&self, master: MasterId, lives: Lives) -> Result<Membership, MembershipError> {
         let rest = self.masters.iter().filter(|other| other.id != master);
         let mut next = self.followed_by(rest.cloned().collect(), lives)?;
@@ -168,14 +171,14 @@ impl Membership {
         &self.lives
     }
 
-    /// Whether `master` was removed. Its number is never used again.
+    /// Whether `master` was removed. Its id is never used again.
     #[must_use]
     pub fn was_removed(&self, master: MasterId) -> bool {
         let term = self.terms.get(&master);
         term.is_some_and(|term| term.removed.is_some())
     }
 
-    /// The numbers of all masters that were removed.
+    /// The ids of all masters that were removed.
     pub fn removed(&self) -> impl Iterator<Item = MasterId> + '_ {
         self.terms
             .keys()
@@ -236,7 +239,7 @@ impl Membership {
         self.epoch
     }
 
-    /// All masters, by number.
+    /// All masters, sorted by id.
     #[must_use]
     pub fn masters(&self) -> &[MasterInfo] {
         &self.masters
@@ -260,7 +263,7 @@ impl Membership {
         self.index(master).is_some()
     }
 
-    /// Every other master, by number.
+    /// All masters except `me`, sorted by id.
     pub fn others(&self, me: MasterId) -> impl Iterator<Item = MasterId> + '_ {
         self.masters
             .iter()

@@ -35,9 +35,9 @@ pub enum Message {
     },
     /// The answer to a [`Message::Heartbeat`]. Only replicas that vote send it.
     HeartbeatAck {
-        /// The value from the request.
+        /// Copied from the field of the same name in the request that this message answers.
         ballot: Ballot,
-        /// The value from the request.
+        /// Copied from the field of the same name in the request that this message answers.
         sent: Time,
         /// The last position that the follower has learned.
         learned_through: Position,
@@ -57,7 +57,7 @@ pub enum Message {
     },
     /// The answer to a [`Message::PreVote`].
     PreVoteReply {
-        /// The value from the request.
+        /// Copied from the field of the same name in the request that this message answers.
         attempt: u64,
         /// Whether the sender would vote for the candidate. For example, it would not while it
         /// receives heartbeats from a leader, leads or campaigns itself, or has no vote.
@@ -96,9 +96,9 @@ pub enum Message {
     },
     /// All actions of an [`Message::Accept`] are on the sender's disk.
     Accepted {
-        /// The value from the request.
+        /// Copied from the field of the same name in the request that this message answers.
         ballot: Ballot,
-        /// The value from the request.
+        /// Copied from the field of the same name in the request that this message answers.
         first: Position,
         /// How many positions were accepted.
         count: u32,
@@ -143,7 +143,7 @@ pub enum Message {
     /// The other answer to a [`Message::Fetch`]: the sender has truncated `first`, so the receiver
     /// needs a snapshot.
     Truncated {
-        /// The value from the request.
+        /// Copied from the field of the same name in the request that this message answers.
         first: Position,
         /// The last position in the sender's latest snapshot.
         through: Position,
@@ -169,7 +169,7 @@ pub enum Message {
     },
     /// The answer to a [`Message::StatusRequest`].
     StatusReply {
-        /// The value from the request.
+        /// Copied from the field of the same name in the request that this message answers.
         incarnation: Incarnation,
         /// The sender's durable status.
         status: Status,
@@ -192,7 +192,7 @@ pub enum Message {
     },
     /// The answer to a [`Message::Compare`].
     Compared {
-        /// The value from the request.
+        /// Copied from the field of the same name in the request that this message answers.
         number: u64,
         /// The last position that the sender has learned.
         through: Position,
@@ -230,9 +230,9 @@ pub enum Message {
 /// The answer to a [`Message::Prepare`]: one chunk of what the acceptor has accepted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Promise {
-    /// The value from the request.
+    /// Copied from the field of the same name in the request that this message answers.
     pub ballot: Ballot,
-    /// The value from the request.
+    /// Copied from the field of the same name in the request that this message answers.
     pub first: Position,
     /// Where the next chunk starts; `None` in the last chunk.
     pub next: Option<Position>,
@@ -269,11 +269,11 @@ pub struct PromisedEntry {
 /// The answer to a [`Message::Fence`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fenced {
-    /// The value from the request.
+    /// Copied from the field of the same name in the request that this message answers.
     pub ballot: Ballot,
-    /// The value from the request.
+    /// Copied from the field of the same name in the request that this message answers.
     pub joiner: MasterId,
-    /// The value from the request.
+    /// Copied from the field of the same name in the request that this message answers.
     pub life: Life,
     /// The sender's own incarnation.
     pub incarnation: Incarnation,

@@ -76,7 +76,7 @@ impl Pipeline {
         self.in_flight.len()
     }
 
-    /// How many proposals wait for the window.
+    /// How many proposals are queued until fewer batches are in flight.
     pub fn queued_count(&self) -> usize {
         self.queued.len()
     }

@@ -104,8 +104,9 @@ fn read(replay: &mut Replay, writes: Vec<Write>, gaps: &[usize]) -> Result<(), S
     replay.check()?;
     let promised = replay.replica.promised;
     if !is_possible(promised) {
-        // No later campaign could exceed this ballot. As a new incarnation, the replica may promise
-        // lower ones.
+        // This promise came from a forged ballot that no campaign could ever exceed. Report the
+        // votes as lost: the replica then joins as a new incarnation, which may promise lower
+        // ballots.
         return Err(alloc::format!(
             "it promises ballot {promised}, which no campaign led to"
         ));
@@ -144,8 +145,9 @@ fn apply(replica: &mut Replica, snapshot: Option<&Snapshot>, out: &mut Out<'_>) 
             state: Arc::clone(&snapshot.state),
         });
         if snapshot.through > learned_through {
-            // At the snapshot's positions, this replica may have accepted values that were not
-            // chosen. The snapshot contains the chosen ones.
+            // The snapshot is ahead of what this replica had learned. Drop the entries that it
+            // covers: they may be accepted values that were not chosen, while the snapshot contains
+            // the chosen ones.
             replica.entries.truncate_before(snapshot.through.next());
         }
         if let Some(hole) = replica.entries.last_hole(snapshot.through) {

@@ -139,9 +139,9 @@ impl Seen {
             return;
         }
         if self.0.len() >= MASTERS_MAX && !self.0.contains_key(&master) {
-            // The map is full only after many masters have come and gone. If the dropped master is
-            // still in use, this replica cannot help it any more to find out whether its disk has
-            // lost records.
+            // Evict one entry. The map is full only after many masters have been added and removed.
+            // If the evicted master is still a member, this replica can no longer help it to detect
+            // lost records on its disk.
             self.0.pop_first();
         }
         let known = self.0.entry(master).or_default();
@@ -151,7 +151,7 @@ impl Seen {
         known.1 = known.1.max(count);
     }
 
-    /// Adopts all numbers in `other`, which was written later than this.
+    /// Adopts all counts in `other`, which comes from a later journal record than `self`.
     pub fn merge(&mut self, other: &Seen) {
         for (master, (incarnation, count)) in &other.0 {
             self.record(*master, *incarnation, *count, true);

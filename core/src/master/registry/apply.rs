@@ -213,8 +213,9 @@ fn prune(registry: &mut Registry, unreachable: &[AgentId], gone: &[AgentId]) {
             registry.operator.forget(id);
         }
     }
-    // No leader lists an agent twice. The conversion of wire version 1 does: that version forgot a
-    // gone agent entirely, and so did the snapshots that other masters start from.
+    // An agent in both lists is forgotten entirely, without a tombstone. Leaders never list an
+    // agent twice; only records converted from wire version 1 do. That version kept no trace of a
+    // pruned gone agent, and neither do its snapshots, which other masters start from.
     let forgotten: BTreeSet<&AgentId> = unreachable.iter().collect();
     for id in gone {
         if registry.gone.remove(id).is_some() && !forgotten.contains(id) {

@@ -32,7 +32,8 @@ pub const SCHEDULERS_MAX: usize = 16;
 /// How many staged bytes of each scheduler do not count against [`TOTAL_BYTES_MAX`].
 const STAGED_FREE_BYTES: u64 = 16 << 20;
 
-// The rest of a snapshot's 4 GiB is left to agents and frameworks.
+// All schedulers together may use at most 1 GiB. The rest of a snapshot's 4 GiB is left for agents
+// and frameworks.
 const _: () = assert!(TOTAL_BYTES_MAX + SCHEDULERS_MAX as u64 * STAGED_FREE_BYTES <= 1 << 30);
 
 /// The leadership of one instance.
@@ -44,7 +45,8 @@ pub struct Term {
     pub instance: u64,
     /// The address that the leader advertises.
     pub address: String,
-    /// The framework as which the leader subscribes. It changes only after the framework has ended.
+    /// The id of the framework that the leading instance subscribes as. It changes only after that
+    /// framework was removed.
     pub framework_id: FrameworkId,
 }
 
@@ -81,9 +83,9 @@ pub enum SchedulerReject {
     /// The scheduler would exceed [`STATE_BYTES_MAX`], or all together [`TOTAL_BYTES_MAX`].
     #[error("the scheduler needs {bytes} bytes, but only {room} are available: delete something")]
     Full {
-        /// What the scheduler's record would cost.
+        /// The size in bytes that the scheduler's record would have after the change.
         bytes: u64,
-        /// The maximum cost that is currently allowed.
+        /// The maximum size in bytes that the record may currently have.
         room: u64,
     },
     /// The transaction is invalid.
@@ -109,14 +111,15 @@ pub struct SchedulerRecord {
     /// The parts of the transaction that is not complete yet.
     staged: Vec<Value>,
     entries: BTreeMap<String, Value>,
-    /// The cost of `entries`.
+    /// The size of `entries` in bytes, including a fixed overhead for each entry.
     bytes: u64,
     /// The size of `staged`.
     #[serde(default)]
     staged_bytes: u64,
 }
 
-/// The beginning of an encoded [`Transaction`]: a list begins with its length.
+/// The beginning of an encoded [`Transaction`]: the number of its writes, because a list is encoded
+/// with its length first.
 #[derive(Deserialize)]
 struct TransactionHead {
     writes: u64,
@@ -162,7 +165,7 @@ impl SchedulerRecord {
         self.bytes
     }
 
-    /// What the record counts against [`TOTAL_BYTES_MAX`].
+    /// How many bytes of this record count against [`TOTAL_BYTES_MAX`].
     const fn charged(&self) -> u64 {
         self.bytes + self.staged_bytes.saturating_sub(STAGED_FREE_BYTES)
     }
@@ -178,7 +181,8 @@ impl SchedulerRecord {
         let number = part.number;
         let stored = self.stored;
         if number <= stored {
-            // A leader repeats its unconfirmed parts on each new connection.
+            // This part is already stored. A leading instance repeats its unconfirmed parts on each
+            // new connection.
             return Ok(());
         }
         if number != stored + 1 {
@@ -307,15 +311,17 @@ pub(super) fn mark_rescued(records: &mut SchedulerRecords, now: Wall) {
         let value = Value(wire::encode(&now).into());
         let writes = alloc::vec![(String::from(RESCUED), Some(value))];
         let room = TOTAL_BYTES_MAX.saturating_sub(total).min(STATE_BYTES_MAX);
-        // The parts belong to an instance that has lost its masters, and are never completed.
+        // Discard the staged parts. They come from an instance that was connected to the lost
+        // cluster, so their transaction will never be completed.
         record.clear_staged();
         let _ = record.commit(Transaction { writes }, room);
         total += record.charged();
     }
 }
 
-/// Recounts the records that the first builds of wire version 5 have stored. These counted only the
-/// bytes of keys and values, and no staged parts. Other wrong counts are left to [`are_bounded`].
+/// Corrects the sizes of records that the first builds of wire version 5 stored. Those builds
+/// counted only the bytes of keys and values, without the overhead per entry or the staged parts.
+/// Sizes that are wrong in any other way are left for [`are_bounded`] to report.
 pub(super) fn recount_early(records: &mut SchedulerRecords) {
     for record in records.values_mut() {
         let entries = record.entries.iter();

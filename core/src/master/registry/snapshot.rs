@@ -30,7 +30,8 @@ pub enum SnapshotError {
     /// An agent, or the nonce of a registration, occurs twice.
     #[error("the registry's snapshot holds agent {0} twice: it was not written by a master")]
     Twice(AgentId),
-    /// A registry has a leader from version 1 on, and none at version 0. This one does not.
+    /// The snapshot violates the rule that a registry has no leader at version 0, and has one from
+    /// version 1 on.
     #[error(
         "the registry's snapshot at version {0} lacks a leader, or has one \
          at version 0: it was not written by a master"

@@ -18,8 +18,7 @@ pub struct Interest {
 }
 
 impl Interest {
-    /// Call this whenever it is known whether the framework `wants` offers. Sends `REVIVE` or
-    /// `SUPPRESS` if that has changed.
+    /// Sets whether the framework `wants` offers. Sends `REVIVE` or `SUPPRESS` if that has changed.
     pub fn update(&mut self, wants: bool, out: &mut Outbox<Action>) {
         if wants != self.suppressed {
             return;
@@ -34,9 +33,9 @@ impl Interest {
     }
 }
 
-/// How long the master should not offer unused resources again. An `idle` framework refuses them
-/// for `refuse`. A framework with waiting tasks refuses them for a few seconds only, because the
-/// agent may have more free resources then.
+/// Returns the filter for unused resources, which sets how long the master does not offer them
+/// again. If the framework is `idle`, that is `refuse`. If it has waiting tasks, it is only a few
+/// seconds, because the agent may have more free resources by then.
 pub(super) fn filters(idle: bool, refuse: Duration) -> Filters {
     if idle {
         Filters { refuse }

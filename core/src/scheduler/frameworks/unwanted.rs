@@ -21,8 +21,8 @@ const KILLS_PER_TICK: usize = 1_000;
 #[derive(Clone, Debug)]
 pub(super) struct Unwanted {
     tasks: BTreeMap<TaskId, UnwantedTask>,
-    /// Unwanted tasks on unreachable agents. They cannot be killed now. If their end is reported,
-    /// it must be recorded.
+    /// Unwanted tasks on unreachable agents. They cannot be killed now, but are still tracked so
+    /// that their end is recorded if it is reported.
     out_of_reach: BTreeSet<TaskId>,
     timers: Timers<TaskId>,
     retry_interval: Duration,

@@ -18,9 +18,11 @@ pub struct Config {
     pub address: String,
     /// The settings of the scheduler driver.
     pub driver: scheduler::Config,
-    /// While this many answers and outputs wait for the masters, requests are rejected as busy.
+    /// Requests are rejected as busy while this many answers and outputs are waiting for the
+    /// masters' confirmation.
     pub waiting_max: usize,
-    /// While this many bytes of writes wait for the masters, requests are rejected as busy.
+    /// Requests are rejected as busy while this many bytes of writes are waiting to be stored by
+    /// the masters.
     pub unconfirmed_bytes_max: usize,
     /// Requests that add to the stored state are rejected once it reaches this size. The size is
     /// below the masters' limit, which leaves space for task states and deletions.
@@ -40,7 +42,8 @@ impl Config {
                 // One step may launch or kill all tasks of a large cluster.
                 calls_parked_max: 1 << 20,
                 completed_tasks_max: 1 << 14,
-                // Pings show whether the master is alive, and a new connection may cost the term.
+                // Use a long subscription timeout. Pings already show whether the master is alive,
+                // and reconnecting may cost the instance its leadership.
                 registration_backoff_factor: Duration::from_secs(30),
                 ..scheduler::Config::default()
             },

@@ -40,8 +40,8 @@ pub enum Effect<A, O> {
     Barrier {
         /// The barrier's id.
         id: u64,
-        /// `Ok` if the state that the caller has read is stored, and this instance still led after
-        /// the caller had read it.
+        /// `Ok` if the state that the caller read is durable, and this instance was still the
+        /// leader after the read.
         result: Result<(), Failure>,
     },
     /// An output of the logic. The writes of its step are stored.
@@ -60,7 +60,7 @@ pub enum Effect<A, O> {
     Exit(Exit),
 }
 
-/// Why a request or a barrier has no answer of the logic.
+/// Why a request or a barrier failed without an answer from the logic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Error)]
 pub enum Failure {
     /// This instance does not lead. Nothing was changed, so the request can be sent again.
@@ -82,10 +82,10 @@ pub enum Failure {
     /// The request would add to a stored state that has reached its limit. Nothing was changed.
     #[error("the stored state has {bytes} bytes, and the limit is {limit}: delete something first")]
     Full {
-        /// What the entries count against the limit.
+        /// The size of the stored entries, as counted against the limit.
         bytes: u64,
-        /// From this size on, requests that add to the state are rejected. It is lower while other
-        /// schedulers use much of the masters' store.
+        /// The size at which requests that add to the state are rejected. This limit is lower while
+        /// other schedulers use much of the masters' store.
         limit: u64,
     },
 }

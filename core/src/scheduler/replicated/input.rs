@@ -31,14 +31,14 @@ pub enum Input<R> {
         /// The request.
         request: R,
     },
-    /// Confirms what the caller has read from the logic before this input. Exactly one
-    /// [`Effect::Barrier`](super::Effect::Barrier) follows.
+    /// Asks to confirm that what the caller has just read from the logic is durable and current.
+    /// Exactly one [`Effect::Barrier`](super::Effect::Barrier) follows.
     Barrier {
         /// Chosen by the caller, and repeated in the answer.
         id: u64,
     },
     /// Gives up the leadership, once the pending writes are stored. Another instance is elected if
-    /// one is connected, otherwise this one again. Does nothing on a standby.
+    /// one is connected; otherwise this instance is elected again. Does nothing on a standby.
     Abdicate,
     /// Steps down, and then exits the process. The tasks keep running.
     Stop,

@@ -7,7 +7,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// Which effects a step has beyond the logic's memory.
+/// Which side effects a step has, apart from changing the logic's in-memory state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Reach {
     Nothing,
@@ -22,12 +22,14 @@ pub(super) enum Reach {
 pub(super) struct Leader<L: Replicated> {
     logic: L,
     writer: Writer,
-    /// Answers and outputs that wait for writes. The driver numbers the same writes for its calls.
+    /// Answers and outputs that are held back until earlier writes are stored. The driver holds
+    /// back its calls in the same way, with the same write numbers.
     after_writes: Parked<EffectOf<L>>,
-    /// Answers without writes, which first wait for the answer to the ping with this number.
+    /// Answers to requests that wrote nothing. Each is held back until the master has answered the
+    /// ping with the given number, which confirms that this instance still leads.
     after_ping: VecDeque<(u64, Reach, EffectOf<L>)>,
     stored_bytes: u64,
-    /// What the other schedulers have stored, as of the last answer to a ping.
+    /// How many bytes the other schedulers have stored, as of the last answer to a ping.
     other_bytes: u64,
 }
 
@@ -64,7 +66,7 @@ impl<L: Replicated> Leader<L> {
         self.after_writes.len() + self.after_ping.len()
     }
 
-    /// Checks the limits before a request or, without `request`, a barrier is handled.
+    /// Checks the limits before a request is handled. `request` is `None` for a barrier.
     pub(super) fn admit(
         &self,
         config: &Config,
@@ -119,7 +121,8 @@ impl<L: Replicated> Leader<L> {
         }
     }
 
-    /// Holds an answer until the ping `number` is answered and all writes before that are stored.
+    /// Holds back an answer until the master has answered the ping `number`, and all writes up to
+    /// that point are stored.
     pub(super) fn release_after_ping(&mut self, number: u64, reach: Reach, effect: EffectOf<L>) {
         self.after_ping.push_back((number, reach, effect));
     }
@@ -134,8 +137,9 @@ impl<L: Replicated> Leader<L> {
         }
     }
 
-    /// The parts up to `through` are stored, and the state has `bytes` if that is known. Returns
-    /// the last step that this completes.
+    /// Call this when the masters have stored all parts up to `through`. `bytes` is the new size of
+    /// the stored state, if known. Returns the sequence number of the last step whose writes are
+    /// now all stored.
     pub(super) fn on_stored(
         &mut self,
         through: u64,
@@ -151,7 +155,8 @@ impl<L: Replicated> Leader<L> {
         Some(completed)
     }
 
-    /// Drops the logic and the outputs that wait, and fails the answers that wait.
+    /// Drops the logic and all outputs that were held back, and fails all answers that were held
+    /// back.
     pub(super) fn end(mut self, cx: &mut Context<'_, L>) {
         let not_leading = || Failure::NotLeading { leader: None };
         self.after_writes.persisted(self.after_writes.issued());

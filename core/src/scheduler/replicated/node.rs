@@ -21,7 +21,8 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// How often an event may cause further events within one input. The rest waits for the next one.
+/// How many rounds of follow-up events are handled for one input. Any remaining events are handled
+/// with the next input.
 const SETTLE_ROUNDS_MAX: usize = 8;
 
 /// How long a leader that abdicates waits for its last writes.
@@ -51,7 +52,8 @@ pub struct ReplicatedNode<L: Replicated> {
     role: Role<L>,
     /// The leader's address and whether it is this instance, as last reported.
     reported: (Option<String>, bool),
-    /// Set while the instance abdicates: when it stops waiting for its last writes.
+    /// Set while the instance is giving up its leadership: the time at which it stops waiting for
+    /// its last writes.
     leave_at: Option<Time>,
     is_stopping: bool,
 }
@@ -62,7 +64,7 @@ impl<L: Replicated> ReplicatedNode<L> {
 
     /// Creates an instance that looks for the leading master at once. `config` must have passed
     /// [`Config::validate`], and `masters` must not be empty. The id in `info` is ignored, because
-    /// the masters store it. `rng` must produce other numbers at each start.
+    /// the masters store it. `rng` must be seeded differently at each start of the process.
     #[must_use]
     pub fn new(
         config: Config,
@@ -135,7 +137,8 @@ impl<L: Replicated> ReplicatedNode<L> {
     }
 
     /// Whether the leading master, or a connected instance of this scheduler, runs an earlier
-    /// release. Such an instance would drop the stored fields that it lacks when it leads.
+    /// release. If such an instance became the leader, it would drop the stored fields that its
+    /// release does not have.
     #[must_use]
     pub const fn has_older_nodes(&self) -> bool {
         self.session.has_older_nodes
@@ -218,8 +221,8 @@ impl<L: Replicated> ReplicatedNode<L> {
         }
     }
 
-    /// Releases an answer once the master has confirmed that this instance leads. A stored write
-    /// shows that; without one, a ping is needed.
+    /// Releases an answer once the master has confirmed that this instance still leads. If the step
+    /// has writes, storing them is that confirmation. Otherwise a ping is needed.
     fn release(&mut self, answer: EffectOf<L>, reach: Reach, cx: &mut Context<'_, L>) {
         if let Role::Leading(leader) = &mut self.role {
             if reach == Reach::Writes {
@@ -257,7 +260,8 @@ impl<L: Replicated> ReplicatedNode<L> {
     fn deliver(&mut self, event: &Event, cx: &mut Context<'_, L>) {
         let now = cx.now;
         let stepped = self.step(cx, |logic, step| logic.on_event(now, event, step));
-        // An update that no logic has handled is not acknowledged, so the next leader receives it.
+        // If no logic has handled the update, do not acknowledge it, so that the next leader
+        // receives it.
         let (Some(_), Role::Leading(leader)) = (stepped, &self.role) else {
             return;
         };
@@ -269,7 +273,7 @@ impl<L: Replicated> ReplicatedNode<L> {
         }
     }
 
-    /// Sends as many parts as the window allows.
+    /// Sends pending parts of transactions, up to the limit on parts in flight.
     fn send_parts(&mut self, now: Now) {
         if let Role::Leading(leader) = &mut self.role {
             while self.session.holds_term()
@@ -319,8 +323,8 @@ impl<L: Replicated> Machine for ReplicatedNode<L> {
     fn deadline(&self) -> Option<Time> {
         let session = self.session.deadline()?;
         let logic = self.acting().and_then(|leader| {
-            // The subscription waits for a tick of its own. Restoring the logic may have taken
-            // longer than the master has for its answer.
+            // Subscribe in a separate tick, so that the subscription timeout starts from an
+            // up-to-date time. Restoring the logic may have taken longer than that timeout.
             let subscribes = self.session.may_subscribe().then_some(Time::ZERO);
             subscribes.or_else(|| leader.logic().deadline())
         });

@@ -14,7 +14,8 @@ pub(super) struct Pings {
     /// Like `silent`, but counted only since the current connection was opened.
     silent_here: u32,
     sent: u64,
-    /// The last ping that was answered, or was sent on an earlier connection.
+    /// The number of the last ping that is no longer awaited, because it was answered or was sent
+    /// on an earlier connection.
     settled: u64,
     /// The number of the last ping that must be sent without waiting for an interval.
     requested: u64,
@@ -47,7 +48,8 @@ impl Pings {
     pub(super) const fn on_connected(&mut self) {
         self.silent_here = 0;
         self.settled = self.sent;
-        // Answers may wait for a ping that was lost with the last connection.
+        // Send a new ping, because held-back answers may be waiting for a ping that was lost with
+        // the previous connection.
         self.request();
     }
 
@@ -66,13 +68,13 @@ impl Pings {
         self.requested
     }
 
-    /// Whether a requested ping must be sent now. Requests share the next ping while one is in
-    /// flight.
+    /// Whether a requested ping must be sent now. While a ping is in flight, new requests wait and
+    /// then share a single ping.
     pub(super) const fn is_requested(&self) -> bool {
         self.requested > self.sent && self.settled == self.sent
     }
 
-    /// The number of a ping that is sent now.
+    /// Records that a ping is being sent, and returns its number.
     pub(super) const fn send(&mut self) -> u64 {
         self.sent += 1;
         self.sent

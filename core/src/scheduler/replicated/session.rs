@@ -62,7 +62,8 @@ impl Session {
         &self.driver
     }
 
-    /// The driver with a context. Its effects are passed on by [`Session::flush`].
+    /// Returns the driver, and a context for calling it. [`Session::flush`] passes on the effects
+    /// from that context.
     pub(super) fn drive(&mut self, now: Now) -> (&mut SchedulerDriver, scheduler::Context<'_>) {
         let fx = &mut self.driver_fx;
         (&mut self.driver, Context { now, fx })
@@ -129,7 +130,8 @@ impl Session {
         driver.on_disconnected(peer, &mut cx);
     }
 
-    /// Handles a message. Returns it if it is about the election or the entries, and is current.
+    /// Handles a message from a master. Returns the message if it concerns the election or the
+    /// stored entries, and arrived on the current connection.
     pub(super) fn on_message(
         &mut self,
         peer: Peer,
@@ -137,7 +139,7 @@ impl Session {
         now: Now,
     ) -> Option<ToInstance> {
         let is_current = self.driver.open_peer() == Some(peer);
-        // Masters that do not lead send replies too.
+        // A reply does not prove that the master leads, because followers send replies too.
         let is_reply = matches!(message, ToScheduler::Reply { .. });
         let (driver, mut cx) = self.drive(now);
         let message = match message {
@@ -232,8 +234,8 @@ impl Session {
         driver.fail(message, &mut cx);
     }
 
-    /// Joins on a new connection, and passes the driver's effects on. The instance requests to
-    /// continue `term`.
+    /// Sends `Join` if the connection is new, and passes on the driver's effects. `term` is the
+    /// term that the instance asks to continue, if any.
     pub(super) fn flush<A, O>(
         &mut self,
         config: &Config,

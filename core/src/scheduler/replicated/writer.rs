@@ -10,15 +10,16 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use serde::{Deserialize, Serialize};
 
-/// A transaction is sealed while fewer parts than this are unconfirmed. The masters store one batch
-/// at a time, so a second transaction keeps them busy, and more would only be smaller.
+/// The open transaction is closed and sent only while fewer parts than this are unconfirmed. The
+/// masters store one batch at a time, so a second transaction keeps them busy. Allowing more would
+/// only split the same writes into smaller transactions.
 const SEAL_BELOW_PARTS: usize = 2;
 
 /// A transaction that reaches this cost accepts no more steps, so only a very large single step can
 /// exceed the masters' limits.
 const SEAL_FROM_BYTES: usize = (TRANSACTION_BYTES_MAX / 8) as usize;
 
-/// What the last part of a transaction completes.
+/// The summary of a transaction, which is attached to its last part.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Sealed {
     /// The sequence number of the last step.
@@ -101,7 +102,7 @@ impl Writer {
         self.open_through = sequence;
     }
 
-    /// The next part to send, if the window is not full.
+    /// Returns the next part to send, unless the limit on parts in flight is reached.
     pub(super) fn next_part(&mut self) -> Option<Part> {
         if self.parts.len() < SEAL_BELOW_PARTS && !self.open.is_empty() {
             self.seal();
@@ -137,7 +138,8 @@ impl Writer {
         }
     }
 
-    /// The parts up to `through` are stored. Returns the last step that this completes.
+    /// Call this when the masters have stored all parts up to `through`. Returns the sequence
+    /// number of the last step whose writes are now all stored.
     pub(super) fn on_stored(&mut self, through: u64) -> Option<WriteSequence> {
         let mut completed = None;
         while self.stored < through
@@ -153,8 +155,9 @@ impl Writer {
         completed
     }
 
-    /// Prepares to send the unconfirmed parts again, to a master that has the parts up to `stored`.
-    /// Returns false if that does not fit the parts of this writer, as after a rescue.
+    /// Prepares to send the unconfirmed parts again, to a master that has stored the parts up to
+    /// number `stored`. Returns false if that number is inconsistent with this writer's parts, as
+    /// can happen after `masters rescue`.
     pub(super) fn resume(&mut self, stored: u64) -> bool {
         self.sent = 0;
         (self.stored..=self.stored + self.parts.len() as u64).contains(&stored)

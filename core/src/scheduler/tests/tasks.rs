@@ -27,7 +27,8 @@ fn an_update_is_acknowledged_after_what_it_caused_is_durable() {
     assert_eq!(calls, [revive(), acknowledge(&update)]);
 }
 
-/// MESOS-107 and MESOS-2078: the next scheduler process must receive such an update again.
+/// MESOS-107 and MESOS-2078: if the logic aborts while it handles an update, the next scheduler
+/// process must receive that update again.
 #[test]
 fn an_update_during_which_the_logic_gave_up_is_never_acknowledged() {
     let (mut pair, peer) = Pair::up();
@@ -92,7 +93,8 @@ fn memory_of_tasks_that_are_over_is_bounded() {
     pair.update(peer, &status("t95", TaskState::Finished, Some(95)));
     assert_eq!(pair.node_events(), []);
     assert_eq!(pair.node.driver().updates.completed(), 10);
-    // Tasks on unreachable agents may never be reported as ended. They are forgotten too.
+    // Tasks on unreachable agents may never be reported as ended, so the driver must eventually
+    // drop its records of them too.
     for n in 100..200 {
         let task = alloc::format!("t{n}");
         pair.update(peer, &status(&task, TaskState::Running, Some(n)));
@@ -155,7 +157,8 @@ fn every_task_is_asked_about_until_the_master_answers() {
     pair.node.logic.tasks = ["a", "b", "c"].map(task_id).to_vec();
     let (peer, _) = pair.connect();
     pair.subscribed(peer);
-    // First the driver asks about all tasks, then about the open ones, at growing intervals.
+    // First the driver asks about all tasks. Then it asks about the tasks that are still
+    // unreported, at growing intervals.
     assert_eq!(calls(&pair.persisted(1)), [reconcile(&[])]);
     pair.update(peer, &status("b", TaskState::Running, None));
     assert_eq!(calls(&pair.pass(Duration::from_millis(999))), []);
@@ -181,8 +184,8 @@ fn every_task_is_asked_about_until_the_master_answers() {
     assert_eq!(calls(&pair.pass(Duration::from_secs(30))), [reconcile(&[])]);
 }
 
-/// The agent may return without the task, and the leader may have no record of the task. Then no
-/// update would follow.
+/// The driver keeps asking about an unreachable task by id. Its agent may return without the task,
+/// to a leader that has no record of the task, and then no update would follow.
 #[test]
 fn a_task_out_of_reach_is_asked_about_by_name_until_more_is_known() {
     let (mut pair, peer) = Pair::up();

@@ -232,8 +232,8 @@ impl<F: Logic> World<F> {
         true
     }
 
-    /// Agents send the oldest unacknowledged update of each task again: of all tasks, or of a
-    /// random half.
+    /// Makes the agents resend the oldest unacknowledged update of each task. Unless `all` is set,
+    /// only a random half of the tasks is included.
     pub(super) fn resend(&mut self, all: bool) {
         for agent in 0..self.agents.len() {
             if !self.agents[agent].registered {
@@ -404,8 +404,8 @@ impl<F: Logic> World<F> {
         }
     }
 
-    /// The scheduler's process crashes and restarts. Of the writes in progress, a random number is
-    /// on disk.
+    /// Crashes and restarts the scheduler's process. A random number of the writes in progress
+    /// reach the disk.
     pub(super) fn crash(&mut self) {
         let kept = self.rng.below(self.writing.len() as u64 + 1) as usize;
         for write in self.writing.drain(..).take(kept) {

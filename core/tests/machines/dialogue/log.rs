@@ -424,7 +424,7 @@ impl World {
     }
 }
 
-/// Names incarnations by letters, in the order in which they occur.
+/// Assigns a letter to each incarnation of a replica, in order of first appearance.
 fn life(lives: &mut Vec<Incarnation>, incarnation: Incarnation) -> String {
     let at = lives
         .iter()

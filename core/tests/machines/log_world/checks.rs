@@ -96,8 +96,8 @@ impl Checks {
         assert!(broken.is_empty(), "node {id}: {broken:?}");
     }
 
-    /// Checks a message that a node sends. Only what was sent is recorded: a node may forget all
-    /// else.
+    /// Checks a message that a node sends. Only what a node has sent counts as confirmed: it may
+    /// lose any other state in a crash.
     pub fn on_sent(&mut self, id: usize, message: &Message) {
         match message {
             Message::Promise(promise) => {
@@ -231,8 +231,8 @@ impl Checks {
         }
     }
 
-    /// Call this if the world starts with a snapshot of everything up to `through`, so that no
-    /// messages about these positions were seen.
+    /// Call this if the world starts from a snapshot of all positions up to `through`. The checks
+    /// have then seen no messages about these positions.
     pub fn forget_before(&mut self, through: Position, state: &[u8]) {
         self.digests.insert(through, state.to_vec());
     }

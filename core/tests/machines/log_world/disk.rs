@@ -1,5 +1,5 @@
-//! A disk with two lanes. After a crash it contains all synced writes, and possibly the oldest of
-//! the others.
+//! A simulated disk with two lanes (files). After a crash it contains all synced writes, and
+//! possibly a prefix of the unsynced writes.
 
 use std::collections::VecDeque;
 use tepui_core::durable::WriteSequence;
@@ -31,7 +31,8 @@ impl Disk {
                 Write::Snapshot(snapshot) => self.snapshot = Some(*snapshot),
                 write => {
                     if write.is_checkpoint() {
-                        // A checkpoint starts a new file. The damage was in the old one.
+                        // A checkpoint starts a new file, so any damage in the old file no longer
+                        // matters.
                         self.log.clear();
                         self.damage = None;
                     }

@@ -64,7 +64,7 @@ pub struct World {
     disks: Vec<Disk>,
     states: Vec<Machine0>,
     runs: Vec<u64>,
-    /// Masters that lost their votes and do not vote again yet.
+    /// Masters that have lost the record of their votes, and are not allowed to vote again yet.
     impaired: BTreeSet<usize>,
     cuts: BTreeSet<(usize, usize)>,
     loss_percent: u64,

@@ -38,8 +38,8 @@ impl World {
         self.cuts.insert((b, a));
     }
 
-    /// Replaces a master's disk by an empty one, even if a majority of the masters loses its disks
-    /// by this.
+    /// Replaces a master's disk with an empty one, even if a majority of the masters has then lost
+    /// its disks.
     fn lose_disk(&mut self, id: usize) {
         self.stop(id, 0);
         self.disks[id] = Disk {
@@ -49,8 +49,8 @@ impl World {
     }
 }
 
-/// Two pairs of masters without a connection between them, and one master that reaches both: there
-/// must be one stable leader, whichever master it is.
+/// Two pairs of masters cannot reach each other, and a fifth master reaches both pairs. There must
+/// be one stable leader, whichever master it is.
 #[test]
 fn a_bridge_keeps_one_stable_leader() {
     for bridge in 0..5 {
@@ -72,8 +72,8 @@ fn a_bridge_keeps_one_stable_leader() {
     }
 }
 
-/// A follower that is cut off from the leader only does not disturb it. The follower learns from
-/// the third master, and knows who leads.
+/// A follower that cannot reach the leader, but can reach the third master, does not disrupt the
+/// leader. The follower gets new entries and the leader's identity from the third master.
 #[test]
 fn a_half_cut_master_disturbs_nobody() {
     let (mut world, leader) = calm(5, 3);
@@ -95,7 +95,8 @@ fn a_half_cut_master_disturbs_nobody() {
     assert!(world.node(half).learned_through() > Position(80));
 }
 
-/// A leader that is cut off stops within its lease, and usually before another one starts.
+/// A leader that is cut off steps down by the time its lease expires, and usually before a new
+/// leader is elected.
 #[test]
 fn a_leader_without_a_quorum_stops_within_its_lease() {
     for (seed, inbound, outbound) in [(1, true, true), (2, true, false), (3, false, true)] {
@@ -208,8 +209,8 @@ fn a_majority_that_lost_its_disks_waits() {
     }
 }
 
-/// MESOS-7973: repeatedly, the entries that a follower fetches are truncated before it has them.
-/// The checks detect any gap, and any value that was not chosen.
+/// MESOS-7973: the entries that a follower is fetching are repeatedly truncated before it receives
+/// them. The checks detect any gap, and any value that was not chosen.
 #[test]
 fn truncation_during_catch_up_leaves_no_gap() {
     for seed in 0..10 {

@@ -14,16 +14,17 @@ pub enum Step {
     Run { ms: u64 },
     /// Clients append through the leader.
     Append { count: u8 },
-    /// A node crashes. This percentage of its unsynced writes is on its disk nevertheless.
+    /// A node crashes. `kept_percent` of its unsynced writes still reach its disk.
     Crash { node: u8, kept_percent: u8 },
     /// The leader crashes. If `hint` is true, its peers notice that their connections broke.
     CrashLeader { kept_percent: u8, hint: bool },
     /// A dead node starts.
     Restart { node: u8 },
-    /// A node crashes and loses its disk. Skipped if a majority would not keep its votes.
+    /// A node crashes and loses its disk. Skipped if fewer than a majority of the nodes would still
+    /// have the record of their votes.
     Wipe { node: u8 },
-    /// A node crashes, and the end of its journal is damaged. Skipped if a majority would not keep
-    /// its votes.
+    /// A node crashes, and the end of its journal is damaged. Skipped if fewer than a majority of
+    /// the nodes would still have the record of their votes.
     Rot { node: u8, kept_percent: u8 },
     /// Messages from one node no longer reach the other.
     Cut { from: u8, to: u8 },

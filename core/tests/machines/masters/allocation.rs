@@ -41,8 +41,8 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static GLOBAL: Counting = Counting;
 
-/// How often `master` allocates memory while it handles `input`, after equal inputs have filled its
-/// buffers.
+/// Counts the allocations of `master` while it handles `input`, after identical inputs have warmed
+/// up its buffers.
 fn allocations(cluster: &Cluster, master: MasterId, input: &Input) -> (u64, Vec<Effect>) {
     let mut node = cluster.node(master).clone();
     let now = cluster.moment_after(Duration::ZERO);

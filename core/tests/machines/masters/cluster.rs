@@ -20,7 +20,8 @@ use tepui_core::time::{Now, Time, Wall};
 const NETWORK_DELAY: Duration = Duration::from_micros(500);
 /// The time until a write is durable.
 const DISK_DELAY: Duration = Duration::from_millis(1);
-/// If a cluster handles more events than this, it will never come to rest.
+/// The test fails if a cluster handles more events than this, because the cluster would never
+/// become idle.
 const EVENTS_MAX: usize = 2_000_000;
 
 /// An effect of a master, with the time. Messages to other masters and writes to disk are not
@@ -123,7 +124,7 @@ impl Cluster {
         self.hosts[&id].node.as_ref().expect("this master is down")
     }
 
-    /// The masters that serve agents and schedulers.
+    /// The masters that are ready for agents and schedulers.
     pub fn serving(&self) -> Vec<MasterId> {
         let up = self.hosts.iter();
         up.filter(|(_, host)| {
@@ -271,7 +272,7 @@ impl Cluster {
         }
     }
 
-    /// Runs until exactly one master serves.
+    /// Runs until exactly one master leads and is ready, and returns it.
     pub fn elect(&mut self) -> MasterId {
         self.run_until(Duration::from_secs(30), |c| c.serving().len() == 1);
         self.serving()[0]
@@ -397,7 +398,8 @@ impl Cluster {
         self.hosts[&id].node.is_some()
     }
 
-    /// Everything that happened, as text. It is equal for two runs only if they went the same way.
+    /// Everything that happened, as text. Two runs have the same trace only if they behaved
+    /// identically.
     pub fn trace(&self) -> String {
         format!("{:?} {} {:?}", self.now, self.events, self.said)
     }

@@ -1,4 +1,5 @@
-//! When a follower takes over because of the agents that it redirects.
+//! When a follower takes over the leadership because agents that it redirects to the leader keep
+//! coming back.
 
 use crate::masters::cluster::Cluster;
 use crate::masters::script::register;
@@ -34,7 +35,8 @@ fn a_follower_takes_over_for_an_agent_that_reaches_only_it() {
     assert_eq!(cluster.serving(), [follower]);
 }
 
-/// Such an agent is refused, or gives up before a busy leader answers.
+/// An agent that reaches the leader but fails to register must not cause an election. Such an agent
+/// was rejected, or gave up before a busy leader answered.
 #[test]
 fn an_agent_that_reaches_the_leader_in_vain_causes_no_election() {
     let (mut cluster, leader, follower) = start();

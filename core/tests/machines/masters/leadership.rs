@@ -182,7 +182,8 @@ fn a_store_that_times_out_ends_the_leadership() {
     let new = cluster.elect();
     cluster.run_for(Duration::from_secs(2));
     let (_, id) = admit(&mut cluster, new, 1);
-    // There is exactly one admission, whether or not the first one was stored.
+    // The agent is admitted exactly once, whether or not the previous leader had stored its first
+    // admission.
     let admitted = cluster.node(new).registry().admitted();
     assert_eq!(admitted.keys().collect::<Vec<_>>(), [&id]);
     cluster.assert_agreed();

@@ -189,8 +189,8 @@ fn a_silent_agent_is_unreachable_until_it_returns() {
     cluster.assert_agreed();
 }
 
-/// The new leader marks an agent as unreachable that never returns, although another leader had
-/// admitted it (MESOS-6445).
+/// A new leader marks an agent as unreachable if the agent never re-registers, even though it was a
+/// previous leader that admitted the agent (MESOS-6445).
 #[test]
 fn an_agent_that_never_returns_to_the_next_leader_is_unreachable_there() {
     let mut cluster = Cluster::start_with(3, 13, impatient);

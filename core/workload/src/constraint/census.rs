@@ -40,8 +40,9 @@ impl Census {
         self.add_as(agent, false);
     }
 
-    /// Counts an instance that may be misplaced. A misplaced instance occupies its place until it
-    /// has stopped, but `CLUSTER` ignores it, or its replacement would be allowed beside it.
+    /// Counts an instance. If `is_misplaced` is set, the instance counts for all constraints until
+    /// it has stopped, except for `CLUSTER`. If `CLUSTER` counted it, its replacement would be
+    /// allowed in the same wrong place.
     pub fn add_as(&mut self, agent: &Agent, is_misplaced: bool) {
         *self.by_agent.entry(agent.id.clone()).or_default() += 1;
         self.total += 1;
@@ -91,7 +92,8 @@ impl Census {
         self.rules.iter().all(|rule| rule.matches(agent))
     }
 
-    /// Whether another instance may run on the agent. `GROUP_BY` only requires the field here.
+    /// Whether another instance may run on the agent. For `GROUP_BY`, this only checks that the
+    /// agent has the field.
     #[must_use]
     pub fn admits(&self, agent: &Agent) -> bool {
         let is_taken = self.one_per_agent && self.by_agent.contains_key(&agent.id);
@@ -122,13 +124,15 @@ impl Census {
         self.spreading().map(|rule| &rule.constraint)
     }
 
-    /// The number of instances on the agent's value of the `GROUP_BY` constraint with this index.
+    /// The number of instances in the agent's group, for the `GROUP_BY` constraint with the index
+    /// `grouping`.
     pub(crate) fn in_group(&self, grouping: usize, agent: &Agent) -> u32 {
         let rule = self.spreading().nth(grouping);
         rule.map_or(0, |rule| rule.count(agent))
     }
 
-    /// The field of a `CLUSTER` constraint whose value the next instance decides.
+    /// Returns the field of a `CLUSTER` constraint that has neither a value nor an instance yet.
+    /// The next instance then decides the value for all others.
     pub(crate) fn undecided(&self) -> Option<&str> {
         let is_open =
             |rule: &&Rule| matches!(rule.condition, Condition::Together) && rule.counts.is_empty();
@@ -172,7 +176,8 @@ pub(crate) struct Shares(Vec<Share>);
 
 struct Share {
     each: usize,
-    /// How many more groups may have one instance above `each`.
+    /// How many more groups may still get `each + 1` instances. This is the remainder if the
+    /// instances do not divide evenly.
     extra: usize,
     values: usize,
 }
@@ -195,7 +200,7 @@ impl Shares {
         }
     }
 
-    /// The index of the constraint with the fewest values.
+    /// The index of the `GROUP_BY` constraint with the fewest groups.
     pub(crate) fn coarsest(&self) -> Option<usize> {
         (0..self.0.len()).min_by_key(|index| self.0[*index].values)
     }

@@ -32,10 +32,11 @@ pub struct Constraint {
 pub enum Operator {
     /// At most one instance for each value.
     Unique,
-    /// All instances on the given value, or on one value of the scheduler's choice.
+    /// All instances run on agents where the field has the given value. If no value is given, the
+    /// scheduler chooses one.
     Cluster,
-    /// The same number of instances on each value, as far as the agents have capacity. The
-    /// parameter is the number of values to expect. See [`crate::GROUP_BY_TIMEOUT`].
+    /// Instances are spread evenly over the values of the field, as far as the agents have
+    /// capacity. The parameter is the number of values to expect. See [`crate::GROUP_BY_TIMEOUT`].
     GroupBy,
     /// The whole value matches a regular expression.
     Like,
@@ -145,8 +146,9 @@ impl Constraint {
         })
     }
 
-    /// The approximate size of the compiled pattern in bytes; 0 without one. [`Self::validate`]
-    /// takes time proportional to it, so limit the sum over a request first.
+    /// The approximate size of the compiled pattern in bytes; 0 if the constraint has no pattern.
+    /// [`Self::validate`] takes time proportional to this size, so check the total for a request
+    /// before you validate its constraints.
     #[must_use]
     pub fn cost(&self) -> usize {
         let pattern = if self.is_pattern() {

@@ -38,11 +38,11 @@ pub enum Condition {
     Like(Regex),
     /// The opposite of [`Condition::Like`].
     Unlike(Regex),
-    /// The largest number of instances for each value.
+    /// At most this many instances may run for each value of the field.
     AtMost(u32),
     /// `CLUSTER` without a value.
     Together,
-    /// `GROUP_BY`, with the number of values to expect; 0 if it names none.
+    /// `GROUP_BY`, with the expected number of groups; 0 if the constraint does not specify it.
     Spread(u32),
     /// An invalid constraint, which no agent satisfies.
     Never,
@@ -84,8 +84,9 @@ impl Condition {
         }
     }
 
-    /// Whether an agent with this value, or without the field, satisfies the condition while there
-    /// are no instances.
+    /// Whether an agent's field satisfies the condition, ignoring where other instances run.
+    /// Conditions that count instances, such as `UNIQUE`, therefore accept any value. `value` is
+    /// `None` if the agent lacks the field, which satisfies only `UNLIKE`.
     #[must_use]
     pub fn accepts(&self, value: Option<&str>) -> bool {
         let Some(value) = value else {
@@ -113,7 +114,8 @@ fn pattern(text: &str) -> Result<Regex, ConstraintError> {
             ConstraintError::Pattern(text.to_string(), reason.replace("error: ", ""))
         })
     };
-    // Unbalanced parentheses in `text` could close the group that is added below.
+    // Check `text` on its own first, because unbalanced parentheses in it could close the group
+    // that is added below.
     if text.contains(')') {
         compile(text)?;
     }
@@ -124,8 +126,8 @@ fn pattern(text: &str) -> Result<Regex, ConstraintError> {
 pub(super) struct Rule {
     pub(super) constraint: Constraint,
     pub(super) condition: Condition,
-    /// The number of instances for each value; never zero. Empty for conditions that do not depend
-    /// on other instances.
+    /// The number of instances for each value of the field. Values without instances have no entry.
+    /// Empty for conditions that do not depend on other instances.
     pub(super) counts: BTreeMap<String, u32>,
 }
 
@@ -165,7 +167,7 @@ impl Rule {
         count.copied().unwrap_or(0)
     }
 
-    /// Whether the agent satisfies the rule while there are no instances.
+    /// Whether the agent satisfies the rule, ignoring where other instances run.
     pub(super) fn matches(&self, agent: &Agent) -> bool {
         self.condition.accepts(self.value(agent))
     }

@@ -37,7 +37,7 @@ fn removed_instances_free_their_values() {
     for (rule, blocked) in [("rack:UNIQUE", &beside), ("rack:CLUSTER", &other)] {
         let mut census = census(rule);
         census.add(&first);
-        // This agent has no instance, so the count of its rack must stay.
+        // Removing an agent that has no instance must not change the count of its rack.
         census.remove(&beside);
         assert!(!census.admits(blocked) && census.matches(blocked), "{rule}");
         census.remove(&first);

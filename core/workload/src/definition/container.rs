@@ -50,7 +50,8 @@ pub struct LinuxInfo {
 /// A directory or file that is mounted into a container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Volume {
-    /// Where the task finds it. For a persistent volume, this is one name in the sandbox.
+    /// The path at which the task sees the volume. For a persistent volume, this is a single
+    /// directory name in the sandbox.
     pub container_path: String,
     /// Whether the mount is read-only. Persistent volumes are always writable.
     pub read_only: bool,
@@ -96,7 +97,7 @@ pub enum Network {
     /// The host's own network.
     #[default]
     Host,
-    /// A network behind the host, whose ports are mapped to ports of the host.
+    /// A private network on the host. The container's ports are mapped to ports of the host.
     Bridge,
     /// Networks in which the task has an address of its own. Docker Engine supports only one.
     Named(Vec<NamedNetwork>),

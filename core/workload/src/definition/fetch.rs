@@ -28,7 +28,8 @@ impl Fetch {
     /// archive.
     #[must_use]
     pub fn of_uri(uri: &str) -> Fetch {
-        // Signed URLs have a query after the name. A path of the host may contain `?` and `#`.
+        // Signed URLs have a query string after the file name, so also check the name without it.
+        // The full text is still checked, because a host path may contain `?` and `#`.
         let path = uri.split(['?', '#']).next().unwrap_or(uri);
         let is_archive = |ending: &&str| path.ends_with(ending) || uri.ends_with(ending);
         Fetch {

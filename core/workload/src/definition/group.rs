@@ -42,8 +42,8 @@ pub struct SharedDirectory {
 pub struct GroupMember {
     /// The task's id, which must be unique.
     pub task_id: TaskId,
-    /// The task. Its network must be the group's, and its ports must be the next ones in the
-    /// group's list.
+    /// The task. Its network must be the group's network. Its ports must be those that follow the
+    /// previous members' ports in the group's port list.
     pub spec: TaskSpec,
     /// The task's share of the placement's resources.
     pub amounts: TaskAmounts,
@@ -59,7 +59,7 @@ pub struct GroupSpec {
     pub executor_id: ExecutorId,
     /// The networks that all members share.
     pub network: Network,
-    /// Whether limits hold only for the sum of all members.
+    /// Whether resource limits apply to all members together, instead of to each member.
     pub shares_limits: bool,
     /// The tasks of the group; at least one.
     pub members: Vec<GroupMember>,

@@ -13,8 +13,8 @@ pub const SERVICE_PORT_LABEL: &str = "service-port";
 /// A port of a task, on any kind of network.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Port {
-    /// The port inside a container that has its own network. 0 stands for the number of the host
-    /// port. It is unused on the host's network.
+    /// The port inside a container that has its own network. 0 means the same number as the host
+    /// port. This field is unused on the host's network.
     pub container_port: u16,
     /// The port of the host. `Some(0)` stands for any offered port, and `None` for a port that is
     /// only reachable in the container's network.
@@ -75,7 +75,8 @@ impl Port {
         ports.iter().filter_map(|port| port.host_port).collect()
     }
 
-    /// The host port of each of `ports`, given those of a placement.
+    /// Returns the host port of each of `ports`, if it has one. `host_ports` are the ports that the
+    /// placement has assigned.
     #[must_use]
     pub fn assigned(ports: &[Port], host_ports: &[u16]) -> Vec<Option<u16>> {
         let mut taken = host_ports.iter().copied();
@@ -83,7 +84,7 @@ impl Port {
         ports.iter().map(next).collect()
     }
 
-    /// The index of the network to which the host port leads.
+    /// The index of the network into which the host port is mapped.
     #[must_use]
     pub fn network_index(&self, network: &Network) -> usize {
         let Network::Named(all) = network else {
@@ -93,7 +94,8 @@ impl Port {
         index.unwrap_or(0)
     }
 
-    /// The number on which the task listens in a network of its own.
+    /// The port on which the task listens inside its container, if the container has its own
+    /// network.
     pub(crate) fn inside(&self, host_port: Option<u16>) -> u16 {
         match self.container_port {
             0 => host_port.unwrap_or(0),

@@ -103,7 +103,8 @@ impl Secrets {
     }
 }
 
-/// The secrets that the masters have, with their versions. A new leader starts without this list.
+/// The secrets that exist on the masters, with their versions. A newly elected scheduler does not
+/// have this list until the masters send it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecretVersions {
     current: Option<Arc<BTreeMap<String, u64>>>,

@@ -11,7 +11,8 @@ pub enum DefaultUser {
     /// The framework's user. The masters keep the user from its first subscription.
     #[default]
     Framework,
-    /// The framework's user, or this one if that is root and the agent refuses root.
+    /// The framework's user. If that is root and the agent does not allow root, this user is used
+    /// instead.
     InsteadOfRoot(String),
     /// This user.
     Named(String),
@@ -29,7 +30,8 @@ impl DefaultUser {
 
     /// Adds the user to `spec`, unless that has one.
     pub fn apply(&self, spec: &mut TaskSpec) {
-        // An image has its own users, and its own default.
+        // Leave tasks with an image alone: an image has its own user accounts and its own default
+        // user.
         let has_image = spec
             .container
             .as_ref()

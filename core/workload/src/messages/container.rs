@@ -38,7 +38,7 @@ pub(super) fn container(spec: &TaskSpec, host_ports: &[u16]) -> Option<Box<v1::C
         out.network_infos.push(v1::NetworkInfo {
             name: text(name),
             labels: labels(own),
-            // Docker Engine has received the mappings above.
+            // For Docker containers, the port mappings are already in the Docker info above.
             port_mappings: match container.kind {
                 ContainerKind::Docker => Vec::new(),
                 ContainerKind::Mesos => mapped(index),

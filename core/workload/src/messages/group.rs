@@ -35,7 +35,7 @@ pub(crate) fn group_executor(
 pub(crate) fn nest(task: &mut v1::TaskInfo, directories: &[SharedDirectory], shares_limits: bool) {
     let container = task.container.get_or_insert_default();
     container.r#type = Some(v1::container_info::Type::Mesos);
-    // A member without networks of its own is in those of the executor.
+    // Clear the member's networks, so that it joins the networks of the executor.
     container.network_infos.clear();
     container.linux_info.get_or_insert_default().share_cgroups = Some(shares_limits);
     let mounted = directories.iter().map(|directory| {

@@ -54,14 +54,16 @@ pub fn check_result(status: &TaskStatus) -> Option<Option<CheckResult>> {
     Some(http.or(tcp).or(command))
 }
 
-/// The description of a framework with further roles, which it must not have yet.
+/// Returns the framework's description with `roles` added. The framework must not have any of these
+/// roles yet.
 #[must_use]
 pub fn with_roles(info: &FrameworkInfo, roles: &[Role]) -> FrameworkInfo {
     let mut out = info.clone();
     out.roles.extend_from_slice(roles);
     if !info.verbatim.is_empty() {
-        // Protobuf concatenates the lists of two consecutive messages. The first message is not
-        // decoded, because a recording contains only a placeholder for it.
+        // Append a second encoded message with the new roles: when protobuf decodes concatenated
+        // messages, it concatenates their repeated fields. This avoids decoding the original
+        // message, for which a flight recording contains only a placeholder.
         let more = protobuf::encode(&v1::FrameworkInfo {
             roles: roles.iter().map(|role| role.as_str().into()).collect(),
             ..Default::default()

@@ -129,7 +129,8 @@ fn health_check(check: &HealthCheck, spec: &TaskSpec, host_ports: &[u16]) -> Box
         delay_seconds: Some(check.delay.as_secs_f64()),
         interval_seconds: Some(check.interval.as_secs_f64()),
         timeout_seconds: Some(check.timeout.as_secs_f64()),
-        // With zero, the agent would kill the task at the first failure.
+        // Zero means "never kill" here, but the agent would take zero to mean killing the task at
+        // the first failure.
         consecutive_failures: Some(match check.consecutive_failures {
             0 => u32::MAX,
             count => count,
@@ -195,7 +196,8 @@ fn reported_check(check: &HealthCheck, spec: &TaskSpec, host_ports: &[u16]) -> B
 }
 
 /// Returns the port that a check connects to. The agent checks from within the task's network, so
-/// this is the container's own port. An index without a port gives 0, and the check fails.
+/// this is the container's own port. If the check's port index is out of range, this returns 0 and
+/// the check fails.
 fn checked_port(port: CheckPort, spec: &TaskSpec, host_ports: &[u16]) -> u16 {
     let index = match port {
         CheckPort::Number(number) => return number,

@@ -128,8 +128,10 @@ fn cases() -> Vec<(TaskSpec, Placement)> {
     placed.chain([(custom, reserved)]).collect()
 }
 
-/// That release wrote some fields in another order. No component compares the bytes of two tasks,
-/// and masters compare those of executors only within one id, which is new for each task.
+/// The tasks are compared field by field, because the earlier release wrote some fields in a
+/// different order. The order is harmless: no component compares the bytes of two tasks, and
+/// masters compare the bytes of executors only if they have the same id, which is new for each
+/// task.
 #[test]
 fn tasks_have_the_fields_that_the_release_wrote() {
     let cases = cases();

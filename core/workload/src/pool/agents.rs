@@ -1,4 +1,4 @@
-//! The agents that have sent offers, each with what was left of its last one.
+//! The agents that have sent offers, each with the unused part of its last offer.
 
 use super::supply::Supply;
 use crate::Agent;
@@ -11,8 +11,9 @@ use tepui_core::ids::AgentId;
 use tepui_core::model::Offer;
 use tepui_core::time::{Now, Time};
 
-/// The limit on known agents, at which the half with the oldest offers is dropped. It is needed
-/// because agents that are removed while the scheduler is disconnected are never reported.
+/// The maximum number of tracked agents. When it is reached, the half of the agents with the oldest
+/// offers is dropped. The limit is needed because the master never reports agents that are removed
+/// while the scheduler is disconnected.
 const AGENTS_MAX: usize = 200_000;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -30,15 +31,16 @@ pub(super) struct Agents {
     /// The latest agent with each host name and port.
     #[serde(default)]
     by_address: BTreeMap<(String, u16), AgentId>,
-    /// The agents that were dropped because a newer agent has their address. If one still sends
-    /// offers, the two share that address, and both are kept.
+    /// The agents that were dropped because a newer agent has the same address. If a dropped agent
+    /// still sends offers, both agents may be alive at that address, and both are kept.
     #[serde(default)]
     succeeded: BTreeSet<AgentId>,
 }
 
 impl Agents {
-    /// Drops the previous id of a host that has returned as a new agent. The master reports a
-    /// removal only to the frameworks that have tasks on that agent.
+    /// If `agent` is a host that has registered again under a new id, drops the host's previous id.
+    /// This is needed because the master reports an agent's removal only to the frameworks that
+    /// have tasks on it.
     fn forget_previous_id(&mut self, agent: &Agent) {
         if self.by_address.len().max(self.succeeded.len()) >= AGENTS_MAX {
             self.by_address.clear();
@@ -46,8 +48,9 @@ impl Agents {
         }
         let address = (agent.hostname.clone(), agent.port);
         if self.succeeded.contains(&agent.id) {
-            // A dead agent is offered until its timeout, so either of the two may be the previous
-            // id.
+            // A dropped agent has sent an offer again. The master keeps offering a dead agent until
+            // it times out, so either of the two agents at this address may be the stale one. Keep
+            // both.
             self.succeeded
                 .extend(self.by_address.get(&address).cloned());
             return;

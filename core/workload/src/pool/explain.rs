@@ -83,16 +83,16 @@ impl Pool {
         for (index, lot) in lots.iter().enumerate().take(budget) {
             self.examined += 1;
             if !used.contains(&index) {
-                // If no other reason applies, the offer conflicts with the instances that were just
-                // placed.
+                // If no other reason applies, the offer must violate a constraint because of the
+                // instances that were just placed.
                 let reason = test.reasons(&lot.supply).iter().next();
                 waiting.count_reason(reason.unwrap_or(Reason::UnfulfilledConstraint));
             }
         }
     }
 
-    /// Why the demand is still waiting. It examines the last offers of at most `agents_max` agents,
-    /// in about 0.1 µs each.
+    /// Explains why the demand is still waiting. This examines the last offers of at most
+    /// `agents_max` agents, in about 0.1 µs each.
     #[must_use]
     pub fn explain(
         &self,

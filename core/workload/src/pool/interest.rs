@@ -11,8 +11,8 @@ use tepui_core::message::scheduler::Call;
 use tepui_core::model::Filters;
 use tepui_core::time::Time;
 
-/// The base interval between two `REVIVE` calls. Each briefly takes the offers of all agents from
-/// other frameworks, so the interval grows with the cluster.
+/// The base interval between two `REVIVE` calls. Each `REVIVE` briefly makes the resources of all
+/// agents unavailable to other frameworks, so the interval grows with the cluster.
 const REVIVE_GAP: Duration = Duration::from_millis(5);
 const REVIVE_GAP_PER_AGENT: Duration = Duration::from_micros(10);
 const REFUSE_MIN: Duration = Duration::from_secs(5);
@@ -23,7 +23,7 @@ pub(super) struct Interest {
     is_subscribed: bool,
     /// Whether offers are suppressed. `None` after a subscription, when that is unknown.
     is_suppressed: Option<bool>,
-    /// Whether a `REVIVE` is needed as soon as the gap allows it.
+    /// Whether a `REVIVE` must be sent as soon as `gap_end` has passed.
     is_woken: bool,
     wake_at: Option<Time>,
     revived_at: Time,
@@ -59,7 +59,8 @@ impl Interest {
         }
     }
 
-    /// The call that is needed now, if any. It must follow the step's declines.
+    /// Returns the `REVIVE` or `SUPPRESS` call that is needed now, if any. It must be sent after
+    /// the step's `DECLINE` calls.
     pub(super) fn call(&mut self, now: Time, wants_offers: bool, agents: usize) -> Option<Call> {
         if !self.is_subscribed {
             return None;

@@ -1,4 +1,5 @@
-//! The offers of the current step, by agent and in the order in which they are tried.
+//! The offers of the current step, merged into lots and sorted in the order in which they are
+//! tried. A lot consists of the offers of one agent to one role.
 
 use super::supply::{Supply, shortages};
 use super::{Needs, Placement};
@@ -28,8 +29,8 @@ pub(super) struct Lot {
 }
 
 /// The sort key of lots: the least free capacity first, so that large agents stay free for large
-/// tasks. Agents with free GPUs come last, because their GPUs are useless once their CPUs are
-/// taken.
+/// tasks. Agents with free GPUs come last, because their GPUs are useless once other tasks have
+/// taken their CPUs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Key {
     has_gpus: bool,
@@ -52,7 +53,8 @@ pub(super) struct Lots {
     lots: Vec<Lot>,
     by_agent: BTreeMap<(AgentId, Role), usize>,
     order: BTreeSet<Key>,
-    /// Task sizes that fit into no lot. Larger tasks need no search.
+    /// Task sizes that were found to fit into no lot. A task that is at least as large can be
+    /// rejected without a search.
     oversized: Vec<Shape>,
 }
 
@@ -83,7 +85,8 @@ impl Lots {
         key.lot
     }
 
-    /// The agent's lot for a role, or its first one.
+    /// Returns the index of the lot (the merged offers) of this agent and `role`. If `role` is
+    /// `None`, returns the agent's first lot, whichever role it is offered to.
     pub(super) fn of_agent(&self, agent_id: &AgentId, role: Option<&Role>) -> Option<usize> {
         let first = (agent_id.clone(), role.cloned().unwrap_or_else(Role::any));
         let ((agent, own), lot) = self.by_agent.range(first..).next()?;
@@ -110,7 +113,8 @@ impl Lots {
         &mut self.lots[index].operations
     }
 
-    /// The lots after `after` that have the amounts of `shape`, in order.
+    /// Returns the lots that sort after the key `after` and have enough free resources for `shape`,
+    /// in order.
     pub(super) fn with_capacity(
         &self,
         shape: &Shape,
@@ -127,7 +131,7 @@ impl Lots {
         keys.filter(move |key| shortages(self.supply(key.lot).capacity(), shape).is_empty())
     }
 
-    /// Whether any lot has the amounts of `shape`.
+    /// Whether any lot has enough free resources for `shape`.
     pub(super) fn has_capacity(&mut self, shape: &Shape) -> bool {
         let is_within = |small: &Shape| {
             small.cpu_milli <= shape.cpu_milli

@@ -1,7 +1,8 @@
 //! The offers of one step, and the choice among them.
 //!
-//! Offers are never kept beyond the step in which they arrive. So work that does not fit takes
-//! nothing from other work or other frameworks, and no offer can be rescinded while it is here.
+//! Offers are never held beyond the step in which they arrive. So waiting tasks that do not fit
+//! withhold no resources from other tasks or frameworks, and no offer can be rescinded while the
+//! pool holds it.
 
 mod agents;
 mod explain;
@@ -51,7 +52,7 @@ const LAUNCHED_BYTES_MAX: usize = 32 << 20;
 pub struct Pool {
     rng: Rng,
     lots: Lots,
-    /// The lot of each reservation, by its key and agent.
+    /// For each offered reservation, by its key and agent: the index of the lot that contains it.
     reserved: BTreeMap<(Arc<str>, AgentId), usize>,
     /// How many offers this step has examined to record why work did not fit.
     examined: usize,
@@ -142,8 +143,9 @@ impl Pool {
         placed
     }
 
-    /// Like [`Self::place`], but only on `agents`, and without constraints. Each agent takes at
-    /// most its number of tasks, and that number is lowered.
+    /// Like [`Self::place`], but only on `agents`, and without constraints. `agents` maps each
+    /// agent to the maximum number of tasks to place on it, and these numbers are reduced by the
+    /// tasks placed.
     pub fn place_on(
         &mut self,
         demand: &Demand<'_>,
@@ -204,9 +206,9 @@ impl Pool {
         self.lots.operations(placement.lot).push(group);
     }
 
-    /// Ends a step: sends one `ACCEPT` for each agent that is used, declines all other offers, and
-    /// revives or suppresses offers. `wants_offers` tells whether work is left, or whether the
-    /// caller watches for new agents or for reservations to release.
+    /// Finishes a step: sends one `ACCEPT` for each agent that is used, declines all other offers,
+    /// and revives or suppresses offers. Set `wants_offers` if tasks are still waiting, or if the
+    /// caller needs offers to discover new agents or reservations to release.
     pub fn settle(&mut self, now: Now, wants_offers: bool, calls: &mut Vec<Call>) {
         let filters = self.interest.filters(now.mono);
         let mut unused = Vec::new();
@@ -258,20 +260,21 @@ impl Pool {
         self.agents.newly_seen()
     }
 
-    /// Adds the agent of a stored instance, which may be too full to send offers.
+    /// Adds the agent of a stored instance. Such an agent may be too full to send offers, so the
+    /// pool would not otherwise list it.
     pub fn remember(&mut self, agent: &Arc<Agent>) {
         self.agents.remember(agent);
     }
 
-    /// Whether another agent has the same address, so that this one may be a previous id of that
-    /// host.
+    /// Whether another agent has the same address, in which case `agent_id` may be a stale id of
+    /// that host.
     #[must_use]
     pub fn may_be_previous_id(&self, agent_id: &AgentId) -> bool {
         self.agents.may_be_previous_id(agent_id)
     }
 
     /// Undoes [`Pool::remember`] when the last instance on an agent has ended. If the agent still
-    /// exists, it sends an offer now.
+    /// exists, its freed resources will be offered, which adds the agent again.
     pub fn forget_unless_offered(&mut self, agent_id: &AgentId) {
         self.agents.forget_unless_offered(agent_id);
     }

@@ -1,7 +1,7 @@
 //! Changes the size of a reservation. No volume is shrunk or destroyed here.
 //!
-//! One `ACCEPT` unreserves all but the volumes, and reserves what is needed. If only some of its
-//! operations are applied, the next offer shows that, and the same is done again.
+//! One `ACCEPT` unreserves everything except the volumes, and then reserves what is needed. If only
+//! some of its operations are applied, the next offer reveals that, and the resize is repeated.
 
 use super::supply::{Supply, fill_ports};
 use super::volumes::{key_of, labelled, reserved_ports, with_volumes};
@@ -18,8 +18,8 @@ use tepui_core::resources::{Resource, Resources, Role, Scalar, Value};
 use tepui_core::rng::Rng;
 use tepui_core::time::Now;
 
-/// How long to wait before requesting an offer of a changed reservation. No wait would cause a busy
-/// loop if the master rejects the change.
+/// How long to wait before requesting an offer of a changed reservation. Without a wait, the
+/// scheduler would loop busily if the master rejected the change.
 const SEEN_AFTER: Duration = Duration::from_secs(1);
 
 /// The result of [`Pool::fit`].
@@ -29,7 +29,8 @@ pub enum Fit {
     Unoffered,
     /// The offered part of the reservation is what is needed.
     Exact,
-    /// Operations are sent. [`Pool::reuse`] can take the result in this step.
+    /// Operations that resize the reservation are sent. [`Pool::reuse`] can use the resized
+    /// reservation in this step.
     Changed,
     /// A volume grows. It cannot be used before the next offer.
     Growing,
@@ -41,7 +42,7 @@ pub enum Fit {
 struct Plan {
     /// The resources to reserve, in their unreserved form.
     taken: Resources,
-    /// Each volume that grows, with reserved space for its addition.
+    /// Each volume that grows, paired with the reserved disk space that is added to it.
     grown: Vec<(Resource, Resource)>,
     left: Resources,
 }
@@ -233,7 +234,8 @@ fn plan(
         .retain(|(path, _)| volume_at(reserved, path).is_none());
     // Only unreserved resources can be reserved.
     others.accepted_roles = vec![Role::any()];
-    // Keep the reserved ports, because clients of a database may know them.
+    // Keep the ports that are already reserved, because clients, such as those of a database, may
+    // depend on these numbers.
     let held = reserved_ports(&freed).filter(|port| !needs.ports.contains(port));
     if let Some(same) = fill_ports(&needs.ports, held) {
         others.ports = same;

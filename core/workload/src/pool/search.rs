@@ -1,9 +1,9 @@
 //! Chooses the agents for the tasks of one demand.
 //!
 //! The first criterion is the smallest `GROUP_BY` group. The second spreads an app over at least
-//! [`AGENTS_MIN`] agents. The third is the order of the lots, which packs agents tightly. During
-//! one search resources only shrink and counts only grow, so an agent that was rejected once is not
-//! tried again.
+//! [`AGENTS_MIN`] agents. The third is the order of the lots (each agent's merged offers), which
+//! packs agents tightly. During one search resources only shrink and counts only grow, so an agent
+//! that was rejected once is not tried again.
 
 use super::lots::{Key, Lots};
 use super::{Demand, Placement};
@@ -35,7 +35,7 @@ pub(super) struct Search<'a> {
 /// How good a lot is within its group. The lowest comes first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Choice {
-    /// The instances in the agent's groups of the other `GROUP_BY` constraints.
+    /// The number of instances in the agent's groups, summed over the other `GROUP_BY` constraints.
     crowding: u32,
     excess: u32,
     key: Key,
@@ -101,8 +101,9 @@ impl<'a> Search<'a> {
         true
     }
 
-    /// Places the first instance of an app with a `CLUSTER` constraint. It decides the value for
-    /// all others, so it goes to the value with the most capacity, not to the fullest agent.
+    /// Places the first instance of an app with a `CLUSTER` constraint. All other instances must
+    /// then use the same value of the field, so this chooses the value with the most capacity
+    /// instead of the fullest agent.
     pub(super) fn start_cluster(&mut self) {
         let Some(field) = self.census.undecided() else {
             return;
@@ -128,7 +129,8 @@ impl<'a> Search<'a> {
             let Some(key) = self.fitting(after).next() else {
                 break;
             };
-            // A lot that is used moves towards the front, so it is not visited again.
+            // Placing a task reduces the lot's free capacity, so the lot then sorts before this key
+            // and is not visited again.
             after = Some(key);
             while !self.is_done() && self.fits(key.lot) {
                 if self.choice(key.lot, None).excess > 0 {
@@ -174,8 +176,9 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Sorts lots into one queue for each value of the constraint `grouping`. So a placement
-    /// changes the position of one queue, and not that of every lot in the group.
+    /// Sorts lots into one queue for each group of the `GROUP_BY` constraint `grouping`. A
+    /// placement then only changes the priority of one queue, instead of that of every lot in the
+    /// group.
     fn queues(&self, lots: &[usize], grouping: Option<usize>) -> Vec<BTreeSet<Choice>> {
         let constraint = grouping.and_then(|index| self.census.groupings().nth(index));
         let mut queues: BTreeMap<Option<&str>, BTreeSet<Choice>> = BTreeMap::new();
@@ -210,11 +213,13 @@ impl<'a> Search<'a> {
             queue.remove(&choice);
             let is_admitted = |shares: &Shares| shares.admit(self.census, self.agent(lot));
             if !self.fits(lot) {
-                // The lot's group has its share, so the lot is not queued again.
+                // The lot's group already has its full share of instances, so the lot is not queued
+                // again.
             } else if !shares.as_ref().is_none_or(is_admitted) {
                 was_limited = true;
             } else if self.choice(lot, grouping) != choice {
-                // A placement elsewhere has changed one of the lot's counts.
+                // A placement on another lot has changed one of this lot's instance counts, so
+                // queue it again with its new rank.
                 queue.insert(self.choice(lot, grouping));
             } else {
                 if let Some(shares) = &mut shares {

@@ -62,7 +62,8 @@ impl Supply {
         &self.capacity
     }
 
-    /// All reasons why the task does not fit. `shape` is that of `needs`.
+    /// Returns all reasons why a task with these `needs` does not fit. `shape` must be
+    /// `needs.shape()`.
     pub(super) fn lacks(&self, needs: &Needs, shape: &Shape, now: Wall) -> Reasons {
         let is_restricted = !needs.accepted_roles.is_empty() || !needs.volumes.is_empty();
         let usable = is_restricted.then(|| self.usable(needs));
@@ -93,7 +94,8 @@ impl Supply {
                 reasons.add(Reason::InsufficientDisk);
             }
         }
-        // An offer to another role of the framework still shows what the agent lacks.
+        // For an offer to another role of the framework, report the role only if nothing else is
+        // wrong. Such an offer still shows which resources the agent lacks.
         if is_other_role && reasons.is_empty() {
             reasons.add(Reason::UnfulfilledRole);
         }
@@ -136,7 +138,7 @@ impl Supply {
         for disk in &disks {
             taken.include(disk).ok()?;
         }
-        // Fixed ports come first, so that no random port is one of them.
+        // Take the fixed ports first, so that a random choice cannot pick one of them.
         for port in needs.ports.iter().filter(|port| **port != 0) {
             taken = taken.checked_add(&take_port(&mut room, *port)?).ok()?;
         }
@@ -146,7 +148,8 @@ impl Supply {
             taken = taken.checked_add(&take_port(&mut room, port)?).ok()?;
             random.push(port);
         }
-        // A reservation does not record the order of its ports, so the order is always ascending.
+        // Assign the random ports in ascending order. A reservation does not record the order of
+        // its ports, so only a fixed order can be reproduced when the task is launched again.
         random.sort_unstable();
         let host_ports = fill_ports(&needs.ports, random)?;
         self.set_left(self.left.checked_sub(&taken).ok()?);
@@ -181,8 +184,8 @@ pub(super) fn shortages(capacity: &Capacity, shape: &Shape) -> Reasons {
     reasons
 }
 
-/// Whether a resource is not reserved for one instance. Such reservations have labels, in this or
-/// another framework.
+/// Whether a resource is not reserved for one particular instance. Reservations for an instance are
+/// recognized by their labels, whichever framework created them.
 fn is_unclaimed(item: &Resource) -> bool {
     let kind = &item.kind;
     let has_labels = kind
@@ -197,7 +200,8 @@ fn is_general(item: &Resource) -> bool {
     is_unclaimed(item) && item.kind.disk.is_none()
 }
 
-/// Chooses the disk space for each volume of `needs`, and returns it with the other resources.
+/// Chooses the disk space for each volume of `needs`. Returns the chosen space, and separately the
+/// remaining resources.
 pub(super) fn split_disks(usable: &Resources, needs: &Needs) -> Option<(Vec<Resource>, Resources)> {
     let mut rest = usable.clone();
     let mut disks = Vec::new();
@@ -261,8 +265,8 @@ fn has_port(resources: &Resources, port: u16) -> bool {
     ranges.any(|range| (range.begin..=range.end).contains(&u64::from(port)))
 }
 
-/// Chooses a free port at random. That makes it unlikely that a task gets the port of one that has
-/// just stopped, to which clients may still connect.
+/// Chooses a free port at random. That makes it unlikely that a task gets the port of a task that
+/// has just stopped, to which clients may still connect.
 fn random_port(resources: &Resources, rng: &mut Rng) -> Option<u16> {
     let valid = |range: &Range| {
         let begin = u16::try_from(range.begin.max(1)).ok()?;

@@ -61,7 +61,8 @@ pub fn key_of(item: &Resource) -> Option<&Arc<str>> {
     label_of(item, FRAMEWORK_LABEL).and(label_of(item, KEY_LABEL))
 }
 
-/// Unreserved resources as they are after their reservation under `key`.
+/// Returns the given unreserved resources in the form that they have once they are reserved under
+/// `key`.
 pub(super) fn labelled(
     resources: &Resources,
     role: &Role,
@@ -224,7 +225,8 @@ impl Pool {
         }
     }
 
-    /// The lot with a reservation, the reserved resources, and the lot's other resources.
+    /// Finds the lot that contains a reservation. Returns the lot's index, the reserved resources,
+    /// and the lot's other resources.
     pub(super) fn split_reserved(
         &self,
         key: &str,
@@ -253,8 +255,8 @@ impl Pool {
     }
 }
 
-/// Turns reserved disk space into those volumes of `needs` that do not exist. Returns all resources
-/// afterwards, and the new volumes.
+/// Creates the volumes of `needs` that do not exist yet, from reserved disk space. Returns all
+/// resulting resources, and separately the new volumes.
 pub(super) fn with_volumes(
     reserved: &Resources,
     needs: &Needs,

@@ -19,7 +19,7 @@ use tepui_core::time::{Now, Time, Wall};
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Waiting {
     started: Now,
-    /// Since when `GROUP_BY` has left capacity unused.
+    /// The time since which `GROUP_BY` has prevented the work from using available capacity.
     pub(crate) uneven_since: Option<Time>,
     tally: Tally,
     used: u64,
@@ -35,7 +35,7 @@ pub struct Explanation {
     pub sentence: String,
     /// When the work began to wait.
     pub since: Wall,
-    /// The number of offers since then.
+    /// The number of offers received since the work started waiting.
     pub processed_offers: u64,
     /// The number of offers on which nothing was placed.
     pub unused_offers: u64,
@@ -43,9 +43,11 @@ pub struct Explanation {
     pub last_used_at: Option<Wall>,
     /// When an offer was last left unused.
     pub last_unused_at: Option<Wall>,
-    /// How many agents' last offers reached and failed each test.
+    /// For each test, how many offers reached it and how many failed it, counting only the last
+    /// offer of each agent.
     pub last_offers: Vec<FunnelRow>,
-    /// How many of all offers since the work started waiting reached and failed each test.
+    /// For each test, how many offers reached it and how many failed it, counting all offers since
+    /// the work started waiting.
     pub launch_attempt: Vec<FunnelRow>,
     /// The last offers of up to 100 agents.
     pub last_unused_offers: Vec<UnusedOffer>,
@@ -56,7 +58,7 @@ pub struct Explanation {
 pub struct UnusedOffer {
     /// The offer, without the resources that other tasks took from it.
     pub offer: Arc<Offer>,
-    /// All reasons, in the order of the funnel.
+    /// All reasons why the offer did not fit, in the order in which they are tested.
     pub reasons: Vec<Reason>,
     /// When it was declined.
     pub at: Wall,

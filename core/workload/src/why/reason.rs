@@ -22,7 +22,7 @@ pub enum Reason {
     InsufficientDisk,
     /// Too few GPUs are free.
     InsufficientGpus,
-    /// Too few ports are free, or a fixed port is not.
+    /// Too few ports are free, or a required fixed port is not free.
     InsufficientPorts,
     /// Never occurs, because agents with GPUs are used last rather than declined. Marathon's
     /// clients expect this row.

@@ -17,9 +17,11 @@ pub(crate) struct Findings<'a> {
     silent: usize,
     offering: usize,
     suitable: usize,
-    /// For each reason, the agents to which it applies. An agent may have several reasons.
+    /// For each reason, the number of agents to which it applies. An agent may have several
+    /// reasons.
     counts: [usize; Reason::ALL.len()],
-    /// For each reason, the most that one of these agents has of each resource.
+    /// For each reason: the largest free amount of each resource among the agents to which the
+    /// reason applies.
     most: [Amounts; Reason::ALL.len()],
     /// The first constraint that was violated.
     constraint: Option<String>,

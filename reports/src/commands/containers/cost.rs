@@ -20,16 +20,17 @@ pub const BASELINE_VARIABLE: &str = "TEPUI_FORMER";
 
 const PROGRAM: &str = "/bin/true";
 
-/// How long the agent's watchdog may take to clean up after a task. That work counts too.
+/// How long to wait for the agent's watchdog to clean up after a task. The cleanup is part of the
+/// measured CPU time.
 const CLEAN_UP: Duration = Duration::from_secs(6);
 
 /// The kernel counts CPU time in steps of this many ms.
 const TICK_MS: f64 = 10.0;
 
-/// The parent of the kernel's own threads.
+/// The pid of `kthreadd`, the parent of all kernel threads.
 const KERNEL: u32 = 2;
 
-/// How to measure.
+/// The flags of the `launch-cost` report.
 #[derive(Args, Debug)]
 pub struct Options {
     /// The `tepui` to compare with, built with the same profile.
@@ -38,7 +39,8 @@ pub struct Options {
     /// How many tasks each run has.
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..))]
     tasks: u32,
-    /// How many runs each binary gets, with concurrent launches and again with sequential ones.
+    /// How many runs to measure for each binary. There are this many runs with concurrent launches,
+    /// and as many with sequential launches.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     pairs: u32,
 }
@@ -91,7 +93,7 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     for (name, together) in [("at most 64 at a time", true), ("one at a time", false)] {
         let mut pairs = Vec::new();
         for pair in 0..options.pairs {
-            // Each binary is the first one in half of the pairs.
+            // Alternate the order, so that each binary runs first in half of the pairs.
             let first = pair as usize % 2;
             let mut costs = Vec::new();
             for binary in [binaries[first], binaries[1 - first]] {
@@ -147,7 +149,7 @@ fn table(name: &str, pairs: &[[Cost; 2]]) -> Table {
     table
 }
 
-/// Runs tasks on a new cluster of `binary`.
+/// Starts a new cluster from `binary`, and measures the CPU time of running tasks on it.
 fn measure(binary: &Path, tasks: u32, together: bool) -> Result<Cost, Error> {
     let directory = tempfile::tempdir()?;
     let mut driver = Driver::start(binary, directory.path())?;
@@ -186,7 +188,8 @@ fn measure(binary: &Path, tasks: u32, together: bool) -> Result<Cost, Error> {
     })
 }
 
-/// The CPU time of a process, and that of its descendants that have ended.
+/// Returns the CPU time of a process, and the CPU time of its descendants that have exited, in
+/// ticks.
 fn ticks(pid: u32) -> [u64; 2] {
     [14, 16].map(|field| stat_numbers(pid, field, 2))
 }
@@ -204,7 +207,7 @@ fn children_ticks(parent: u32) -> BTreeMap<u32, u64> {
     pids.map(|pid| (pid, ticks(pid).iter().sum())).collect()
 }
 
-/// The CPU time of the program's own process, in ms.
+/// The mean CPU time of running `PROGRAM` directly, without a container, in ms.
 fn program_alone(count: u32) -> Result<f64, Error> {
     let before = children_cpu();
     for _ in 0..count {

@@ -22,17 +22,17 @@ pub(super) struct Driver {
     offers: Vec<Value>,
     /// When each state of each task was received.
     states: BTreeMap<(String, String), Instant>,
-    /// The tasks that have ended.
+    /// The tasks that have reached a terminal state.
     ended: BTreeSet<String>,
     launched: usize,
 }
 
-/// What a task consists of.
+/// The command, container and memory of a task to launch.
 #[derive(Clone, Debug)]
 pub(super) struct Work {
-    /// `CommandInfo`.
+    /// The task's `CommandInfo`, as JSON.
     pub(super) command: Value,
-    /// `ContainerInfo`, or `Null`.
+    /// The task's `ContainerInfo` as JSON, or `Null` if it has none.
     pub(super) container: Value,
     pub(super) cpus: f64,
     /// The task's memory, in megabytes.
@@ -107,7 +107,8 @@ impl Driver {
 
     /// Launches tasks with one call. Returns their ids, and when the call was sent.
     pub(super) fn launch(&mut self, works: &[Work]) -> Result<(Vec<String>, Instant), Error> {
-        // The resources of ended tasks come back in small offers.
+        // The resources of terminated tasks are returned in many small offers, so collect offers
+        // until they add up to enough memory.
         let needed: f64 = works.iter().map(|work| work.memory).sum();
         while self.offered_memory() < needed {
             self.receive()?;
@@ -149,7 +150,7 @@ impl Driver {
         Ok(self.framework.call("KILL", kill)?)
     }
 
-    /// Waits until a task has this state. Returns when the master's event arrived.
+    /// Waits until a task has this state. Returns the time at which the master's event arrived.
     pub(super) fn until(&mut self, id: &str, state: &str) -> Result<Instant, Error> {
         let key = (id.to_owned(), state.to_owned());
         loop {
@@ -163,12 +164,12 @@ impl Driver {
         }
     }
 
-    /// Whether a task has ended, as far as the master has reported it.
+    /// Whether the master has reported a terminal state for the task.
     pub(super) fn has_ended(&self, id: &str) -> bool {
         self.ended.contains(id)
     }
 
-    /// Checks that all tasks that have ended were successful.
+    /// Checks that all terminated tasks were successful.
     pub(super) fn check_all_finished(&mut self) -> Result<(), Error> {
         let mut ended = self.ended.clone().into_iter();
         ended.try_for_each(|id| self.until(&id, "TASK_FINISHED").map(drop))

@@ -12,14 +12,14 @@ const TIME: Duration = Duration::from_secs(20);
 /// How many containers are launched with one call.
 const TOGETHER: usize = 50;
 
-/// The costs of many containers.
+/// The measured overhead of many idle containers.
 #[derive(Debug)]
 pub(super) struct Idle {
     /// The share of one core that the agent and the containers' helper processes use, in percent.
     pub(super) cpu: f64,
     /// The memory of one container's helper processes, in KiB. Pages that they share count once.
     pub(super) beside_kib: f64,
-    /// How much the agent grows with each container, in KiB.
+    /// How much the agent's memory grows with each container, in KiB.
     pub(super) agent_kib: f64,
 }
 
@@ -60,7 +60,7 @@ pub(super) fn measure(driver: &mut Driver, count: usize, directory: &str) -> Res
         driver.until(id, "TASK_KILLED")?;
     }
     Ok(Idle {
-        // The kernel counts a hundred ticks a second.
+        // The kernel counts 100 ticks per second, so ticks per second equal percent of one core.
         cpu,
         beside_kib: beside as f64 / count as f64,
         agent_kib: after.saturating_sub(before) as f64 / count as f64,
@@ -85,11 +85,12 @@ fn cpu_ticks(pids: &[u32]) -> u64 {
     pids.iter().map(|pid| stat_numbers(*pid, 14, 2)).sum()
 }
 
-/// The sum of `count` fields in the `stat` of a process, from the number `first` in proc(5). 0 if
-/// the process has ended.
+/// The sum of `count` consecutive fields of `/proc/PID/stat`, starting at field number `first` as
+/// numbered in proc(5). Returns 0 if the process has exited.
 pub(super) fn stat_numbers(pid: u32, first: usize, count: usize) -> u64 {
     let text = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    // The name, field 2, may contain spaces.
+    // The process name (field 2) may contain spaces, so split only the text after its closing
+    // parenthesis.
     let fields = text
         .rsplit(')')
         .next()

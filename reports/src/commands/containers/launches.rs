@@ -22,7 +22,7 @@ pub(super) fn one_by_one(driver: &mut Driver, count: usize, work: &Work) -> Resu
     Ok(Figures::of(times))
 }
 
-/// Launches many short tasks. Returns how many ran per second. An error means that one was lost.
+/// Launches many short tasks. Returns how many ran per second, or an error if a task was lost.
 pub(super) fn many(driver: &mut Driver, count: usize, work: &Work) -> Result<f64, Error> {
     let start = Instant::now();
     let mut running = VecDeque::new();

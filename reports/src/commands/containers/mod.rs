@@ -1,5 +1,4 @@
-//! Measures what containers cost: the time to start them, what stays in memory, and how well they
-//! are isolated.
+//! Measures containers: their start time, their memory overhead, and how well they are isolated.
 
 pub mod cost;
 mod driver;
@@ -17,19 +16,19 @@ use driver::{Driver, Work};
 use std::time::Duration;
 use tepui_render::Table;
 
-/// How to measure.
+/// The flags of the `containers` report.
 #[derive(Args, Debug)]
 pub struct Options {
     /// How many containers are started one after another.
     #[arg(long, default_value_t = 200)]
     single: usize,
-    /// How many are started as fast as possible.
+    /// How many containers are started as fast as possible.
     #[arg(long, default_value_t = 3_000)]
     many: usize,
     /// How many idle containers run at the same time.
     #[arg(long, default_value_t = 1_000)]
     idle: usize,
-    /// How many seconds each phase with neighbours takes.
+    /// The duration of each phase of the noisy-neighbour test, in seconds.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
 }

@@ -1,4 +1,5 @@
-//! How much containers that misbehave delay another one that answers requests.
+//! Measures how much misbehaving containers (noisy neighbours) slow down a container that answers
+//! requests.
 
 use super::Figures;
 use super::driver::{Driver, Work};
@@ -12,14 +13,14 @@ use tepui_testkit::ports::free_ports;
 /// The pause between two requests.
 const PAUSE: Duration = Duration::from_millis(2);
 
-/// Uses more and more memory until the kernel kills it.
+/// A command that allocates memory until the kernel kills it.
 const HOG: &str = "head -c 4000000000 /dev/zero | tail -c 3900000000 > /dev/null";
 
-/// Starts more and more processes, each of which does the same.
+/// A fork bomb: each process that it starts also starts more processes.
 const BOMB: &str =
     "export bomb='while true; do sh -c \"$bomb\" & done'; sh -c \"$bomb\" & exec sleep 1000";
 
-/// The neighbours of each phase, with their names.
+/// The name of each phase, and the commands of the neighbours that run during it.
 const PHASES: [(&str, &[&str]); 4] = [
     ("alone", &[]),
     ("beside a memory hog", &[HOG]),
@@ -105,7 +106,8 @@ fn ask(connection: &mut BufReader<TcpStream>) -> Result<Duration, Error> {
     }
 }
 
-/// Serves the hidden subcommand `answer`, which is the task whose response times are measured.
+/// Implements the hidden subcommand `answer`, which runs as the task whose response times are
+/// measured.
 ///
 /// # Errors
 /// When the port is in use.

@@ -7,9 +7,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Makes `copy` equal to the checkout, with its uncommitted changes and without the files that git
-/// ignores. This also removes the last bug. Equal files are not written, so that cargo does not
-/// compile them again.
+/// Synchronises `copy` with the checkout, including uncommitted changes and excluding the files
+/// that git ignores. This also removes the previously planted bug. Unchanged files are not
+/// rewritten, so that cargo does not recompile them.
 fn reset(copy: &Path) -> Result<(), Error> {
     let list = git(&[
         "ls-files",
@@ -63,8 +63,9 @@ pub(super) fn build(scratch: &Path, patch: Option<&Path>) -> Result<PathBuf, Err
             return Err(Error("the patch no longer applies: regenerate it".into()));
         }
     }
-    // This example is the smallest program with all simulated schedulers. The profile of the tests
-    // is optimised enough for a search, and compiles a small change in seconds.
+    // Build the example, because it is the smallest program that contains all simulated schedulers.
+    // Use the test profile, which is fast enough for a search and recompiles a small change in
+    // seconds.
     let mut command = Command::new("cargo");
     command
         .args([
@@ -78,7 +79,8 @@ pub(super) fn build(scratch: &Path, patch: Option<&Path>) -> Result<PathBuf, Err
         .env("CARGO_INCREMENTAL", "1")
         .env("CARGO_PROFILE_DEV_DEBUG", "0")
         .current_dir(&source);
-    // Most bugs leave unused code, so the warnings are shown only with an error.
+    // Most planted bugs cause warnings about unused code, so cargo's output is shown only if the
+    // build fails.
     let output = at("cargo build", command.output())?;
     if !output.status.success() {
         let why = String::from_utf8_lossy(&output.stderr);

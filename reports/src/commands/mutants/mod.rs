@@ -1,4 +1,5 @@
-//! Tests with planted bugs whether the simulator finds them, and after how many seeds.
+//! Mutation testing: plants bugs, and measures whether the simulator finds them, and after how many
+//! seeds.
 //!
 //! A mutant is a patch in `sim/mutants/`. The text before the diff describes the bug, and names the
 //! scenario that should find it:
@@ -27,14 +28,14 @@ use std::process::{Command, Stdio};
 use std::time::Instant;
 use tepui_render::Table;
 
-/// What to plant and how long to look.
+/// Which bugs to plant, and how long to search for each.
 #[derive(Args, Debug)]
 pub struct Options {
     /// The directory of patches.
     #[arg(long, default_value = "sim/mutants")]
     patches: PathBuf,
-    /// Only patches whose name contains one of these, such as `services-,jobs-`. The others keep
-    /// their earlier results.
+    /// Only test patches whose name contains one of these strings, such as `services-,jobs-`. Other
+    /// patches keep their earlier results.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// Skip the bugs that were already found with the code of this checkout.
@@ -46,10 +47,11 @@ pub struct Options {
     /// Give up a search after this many seeds.
     #[arg(long, default_value_t = 5_000, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: u64,
-    /// Give up a search at the first seed that ends after this time.
+    /// Give up a search after this many seconds. The seed that is running is finished first.
     #[arg(long, default_value_t = 600)]
     seconds: u64,
-    /// How many searches each bug gets, each from another seed; the table shows their median.
+    /// How many searches to run for each bug, each starting from a different seed; the table shows
+    /// their median.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..))]
     repeats: u64,
     /// Also shrink the first run that finds a bug. The scenario and its page stay in the directory
@@ -69,13 +71,13 @@ struct Mutant {
     scenario: String,
 }
 
-/// How many seeds each search ran.
+/// The results of all searches for one bug.
 #[derive(Default)]
 struct Searches {
-    /// The searches that found the bug, sorted.
+    /// For each search that found the bug, how many seeds it needed. Sorted.
     seeds: Vec<u64>,
     by: Vec<String>,
-    /// The searches that gave up.
+    /// For each search that gave up, how many seeds it ran.
     missed: Vec<u64>,
     /// The first seed that found the bug.
     first: Option<u64>,
@@ -273,7 +275,8 @@ fn write(
     }
     report.table(table);
     report.write(setup, "mutants")?;
-    // An interruption must not leave half of the file, which has the only copy of the results.
+    // Write to a temporary file first. An interruption must not truncate the results file, which is
+    // the only copy of the results.
     let new = results.with_extension("new");
     at(
         new.display(),
@@ -373,7 +376,8 @@ fn search(
             for line in output.lines() {
                 let outcome: Outcome = at("the simulator's JSON", serde_json::from_str(&line?))?;
                 count += 1;
-                // A seed that also fails without the bug has not found it.
+                // Run the seed without the bug as a control. If it fails there too, the failure is
+                // not caused by the planted bug.
                 let mut without_bug = simulate(control, outcome.seed, outcome.seed);
                 if outcome.verdict != "passed" && without_bug.output()?.status.success() {
                     return Ok(Some(outcome));

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// The simulator with a bug, and without it.
+/// Two builds of the simulator: one with the planted bug, and one without.
 pub(super) struct Programs<'a> {
     pub faulty: &'a Path,
     pub sound: &'a Path,

@@ -1,5 +1,5 @@
-//! The directories of the host that a container mounts. Docker follows links in their paths,
-//! including those that a task has left there.
+//! Opens the host directories that a container mounts, without following symlinks. Docker itself
+//! would follow symlinks in these paths, including those that a task has planted.
 
 use crate::container::Directory;
 use crate::error::Error;
@@ -12,10 +12,11 @@ use std::ffi::OsStr;
 use std::os::fd::OwnedFd;
 use std::path::Component;
 
-/// Opens a file or directory as a path. Creates what is missing, if that is allowed. Blocks.
+/// Opens a file or directory with `O_PATH`. Creates missing directories if `directory.is_created`
+/// is set. Blocks.
 ///
 /// # Errors
-/// When the path has a link in it, or does not exist and is not created.
+/// If the path contains a symlink, or does not exist and may not be created.
 pub(crate) fn open(directory: &Directory) -> Result<OwnedFd, Error> {
     let path = directory.root.join(&directory.below);
     walk(directory).map_err(|error| Error::Host {
@@ -30,8 +31,8 @@ pub(crate) fn open(directory: &Directory) -> Result<OwnedFd, Error> {
 fn walk(directory: &Directory) -> Result<OwnedFd, Errno> {
     let flags = OFlags::PATH | OFlags::CLOEXEC;
     let root = openat(CWD, &directory.root, flags, Mode::empty())?;
-    // New directories get the root's owner and mode, so that a task can write to those in its
-    // sandbox.
+    // New directories get the owner and mode of `directory.root`, so that a task can write to the
+    // directories that are created in its sandbox.
     let like = fstat(&root)?;
     let mut current: OwnedFd = root;
     for part in directory.below.components() {
@@ -63,8 +64,9 @@ fn create(around: &OwnedFd, name: &OsStr, like: &Stat) -> Result<OwnedFd, Errno>
     Ok(made)
 }
 
-/// Checks that the directory is the one just created. A task could rename another directory to that
-/// name, whose owner and mode must not be changed.
+/// Checks that the open directory is the one that the agent has just created. In between, a task
+/// could have renamed another directory to that name, and the agent must not change that
+/// directory's owner and mode.
 fn require_new(directory: &OwnedFd) -> Result<(), Errno> {
     let is_own = fstat(directory)?.st_uid == rustix::process::geteuid().as_raw();
     // Every directory has `.` and `..`.

@@ -17,7 +17,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// How a container ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct End {
-    /// The exit code, or 128 + signal. `None` if it is not certain: the task has then failed.
+    /// The exit code, or 128 + signal. `None` if the status is unknown or cannot be trusted; the
+    /// task then counts as failed.
     pub status: Option<i32>,
     /// Whether the container failed because it reached its memory limit. Mesos' reason for the
     /// task's status is then `REASON_CONTAINER_LIMITATION_MEMORY`.
@@ -76,7 +77,7 @@ impl End {
         })
     }
 
-    /// The end of a container whose exit status is not known, for this reason.
+    /// The result for a container whose exit status is unknown. `reason` says why.
     #[must_use]
     pub fn unknown(reason: &str) -> End {
         End {
@@ -96,7 +97,8 @@ impl End {
             return End::unknown("Docker Engine did not report it");
         };
         let mut message = format!("Container exited with status {status}");
-        // The engine also sets this if only a child of the program was killed.
+        // The engine also sets `oom_killed` if only a child of the program was killed, so check the
+        // exit status too.
         let out_of_memory = state.oom_killed == Some(true) && status != 0;
         if out_of_memory {
             let limit = memory_max_bytes.map_or_else(String::new, |bytes| {

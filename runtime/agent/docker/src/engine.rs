@@ -54,9 +54,9 @@ impl Default for Timeouts {
     }
 }
 
-/// Docker Engine on this host. Clones use the same connection.
+/// A client for Docker Engine on this host. Clones share the connection.
 ///
-/// It need not run yet, and may restart at any time.
+/// The engine does not have to be running yet, and may restart at any time.
 #[derive(Clone)]
 pub struct Engine {
     shared: Arc<Shared>,
@@ -68,7 +68,7 @@ struct Shared {
     timeouts: Timeouts,
     /// The client of the last successful connection.
     client: Mutex<Option<Docker>>,
-    /// The engine's log drivers, once it was asked for them.
+    /// The log drivers that the engine supports. `None` until they have been queried.
     log_drivers: Mutex<Option<Vec<String>>>,
     requests: Semaphore,
     pulls: Semaphore,
@@ -76,7 +76,8 @@ struct Shared {
     idle_connection: PresentConnection,
     /// Triggers an immediate health check.
     recheck: Arc<Notify>,
-    /// Checks the engine's health, and keeps an idle connection to it open.
+    /// The background task that checks the engine's health, and keeps an idle connection to the
+    /// engine open.
     watcher: OnceLock<AbortHandle>,
 }
 
@@ -89,9 +90,9 @@ impl Drop for Shared {
 }
 
 impl Engine {
-    /// Prepares to use the engine at a socket, usually `/var/run/docker.sock`. Its containers get
-    /// `owner` as a label: the agent's id, or another name that survives the agent's restarts and
-    /// that no other agent of this host has.
+    /// Creates a client for the engine at `socket`, usually `/var/run/docker.sock`. Every container
+    /// that this client creates is labeled with `owner`: the agent's id, or another name that stays
+    /// the same across agent restarts and is unique among the agents on this host.
     ///
     /// # Panics
     /// Outside of a tokio runtime.
@@ -170,8 +171,8 @@ impl Engine {
 
     /// Reconnects and negotiates the API version, because the engine may have been replaced.
     pub(crate) async fn negotiate(&self) -> Result<Docker, ClientError> {
-        // Timeouts are applied per request here, because the client library has only one for all
-        // requests.
+        // Disable the client library's timeout, which would be the same for all requests. This
+        // module applies its own timeout to each request.
         let unlimited = u64::from(u32::MAX);
         let socket = self.shared.socket.to_string_lossy();
         let client = Docker::connect_with_unix(&socket, unlimited, API_DEFAULT_VERSION)?;
@@ -190,8 +191,8 @@ impl Engine {
         }
     }
 
-    /// The client, for requests whose answers take as long as a container lives. All others go
-    /// through [`Engine::call`].
+    /// The client without any timeout, for requests whose responses stream for as long as a
+    /// container runs. All other requests go through [`Engine::call`].
     pub(crate) async fn client(&self, action: &'static str) -> Result<Docker, Error> {
         self.call(action, async |client| Ok(client)).await
     }
@@ -206,7 +207,7 @@ impl Engine {
             .await
     }
 
-    /// Sends a request that may take longer than others.
+    /// Like [`Engine::call`], but with a timeout that the caller chooses, for slow requests.
     pub(crate) async fn call_within<T>(
         &self,
         limit: Duration,

@@ -3,7 +3,8 @@
 use bollard::errors::Error as ClientError;
 use std::time::Duration;
 
-/// How much of an engine's message is kept. It may quote a program's whole output.
+/// The maximum length of an error message from the engine. Longer ones are truncated, because they
+/// may quote a program's whole output.
 const MESSAGE_CHARS_MAX: usize = 2_000;
 
 /// Why something could not be done with a container or an image.
@@ -49,8 +50,9 @@ impl Error {
     /// Converts an error of the client.
     pub(crate) fn new(action: &'static str, error: &ClientError) -> Error {
         match error {
-            // The engine was replaced by one that lacks the negotiated version. This error triggers
-            // a health check, which renegotiates.
+            // The engine was replaced by one that does not support the negotiated API version.
+            // Report it as unavailable: that triggers a health check, which negotiates the version
+            // again.
             ClientError::DockerResponseServerError {
                 status_code: 400,
                 message,
@@ -117,7 +119,7 @@ pub(crate) fn describe(error: &ClientError) -> String {
     }
 }
 
-/// The start of a message, without control characters except for line ends.
+/// Truncates a message, and removes all control characters except line breaks.
 fn excerpt(text: &str) -> String {
     let plain = |c: char| if c.is_control() && c != '\n' { ' ' } else { c };
     let mut short: String = text

@@ -27,7 +27,7 @@ pub struct Program {
     pub command: Vec<String>,
     /// `NAME=VALUE`, in addition to the container's environment.
     pub variables: Vec<String>,
-    /// The container's user if this is `None`.
+    /// The user to run the program as. `None` for the container's user.
     pub user: Option<String>,
 }
 
@@ -42,11 +42,11 @@ pub struct Executed {
 
 impl Running {
     /// Runs a program in the container, with the container's environment and user, and waits for it
-    /// to exit. For a shell command, `command` is `/bin/sh`, `-c` and the text.
+    /// to exit. To run a shell script, pass `/bin/sh`, `-c` and the script as `command`.
     ///
     /// # Errors
-    /// When the program cannot be started, or has not ended after `limit`. It is then killed, with
-    /// its process group.
+    /// If the program cannot be started, or is still running after `limit`. In the second case it
+    /// is killed, with its process group.
     pub async fn exec(&self, command: &[String], limit: Duration) -> Result<Executed, Error> {
         let program = Program {
             command: command.to_vec(),
@@ -73,7 +73,8 @@ impl Running {
         }
     }
 
-    /// Prepares a program, whose output will be attached. Returns its id.
+    /// Creates an exec instance for the program in the engine, with its output attached, but does
+    /// not start it. Returns the instance's id.
     pub(crate) async fn create_program(
         &self,
         program: Program,
@@ -108,7 +109,7 @@ impl Running {
             if state.exit_code.is_some() {
                 return;
             }
-            // The engine may still be starting it.
+            // The engine may still be starting the program.
             sleep(PAUSE).await;
         }
     }

@@ -23,7 +23,8 @@ pub(crate) async fn watch(
     while let Some(engine) = upgrade() {
         let health = check(&engine).await;
         let interval = engine.timeouts().health;
-        // Drop the handle, so that this task stops when the caller drops its last one.
+        // Do not hold the `Engine` while waiting, so that this tokio task stops once the caller
+        // drops its last clone.
         drop(engine);
         report.send_if_modified(|last| {
             let changed = *last != health;
@@ -46,7 +47,7 @@ async fn check(engine: &Engine) -> Health {
     let limit = engine.timeouts().request;
     let answer = timeout(limit, async {
         let client = engine.negotiate().await?;
-        // An engine that hangs may still answer with its version, but not list containers.
+        // Probe by listing containers: an engine that hangs may still respond to a version request.
         let label = format!("{LABEL_AGENT}={}", engine.owner());
         let options = ListContainersOptions {
             limit: Some(1),

@@ -4,10 +4,10 @@ use crate::engine::Engine;
 use crate::error::Error;
 use bollard::models::{ContainerCreateBody, SystemInfo};
 
-/// The oldest version of the API that has all that is used here: of Docker 1.13.
+/// The oldest API version that has every feature this crate uses. It came with Docker 1.13.
 const API_VERSION_MIN: (usize, usize) = (1, 25);
 
-/// An engine that can run tasks.
+/// The version and features of an engine that can run tasks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Info {
     /// The engine's version, such as `20.10.24`.
@@ -16,7 +16,8 @@ pub struct Info {
     pub api_version: String,
     /// Whether containers survive a restart of the engine.
     pub live_restore: bool,
-    /// What tasks will lack on this host, and what to do about it.
+    /// One warning for each feature that tasks will lack on this host, with advice on how to fix
+    /// it.
     pub warnings: Vec<String>,
 }
 
@@ -50,8 +51,8 @@ impl Engine {
         })
     }
 
-    /// Replaces the log driver `local` if the engine lacks it, as Podman and Docker before 18.09
-    /// do. All engines accept `json-file`, with the same options.
+    /// Switches the request from the log driver `local` to `json-file` if the engine lacks `local`,
+    /// as Podman and Docker before 18.09 do. All engines accept `json-file`, with the same options.
     pub(crate) async fn adapt_log_driver(&self, body: &mut ContainerCreateBody) {
         let config = body
             .host_config
@@ -62,7 +63,8 @@ impl Engine {
         };
         if self.log_drivers().lock().is_none() {
             let info = self.call("list log drivers", async |client| client.info().await);
-            // After an error, the request for the container shows whether the engine works.
+            // Ignore an error here. If the engine is broken, the request that creates the container
+            // fails next.
             let plugins = info.await.ok().map(|info| info.plugins.unwrap_or_default());
             *self.log_drivers().lock() = plugins.map(|plugins| plugins.log.unwrap_or_default());
         }

@@ -4,8 +4,8 @@
 use crate::engine::Engine;
 use bollard::models::ContainerCreateBody;
 
-/// The variable that selects an init. With `false`, the program is process 1. With `true`, it runs
-/// under an init.
+/// The environment variable with which a task chooses whether its program runs under an init
+/// (`true`) or as process 1 (`false`).
 pub const INIT_VARIABLE: &str = "TEPUI_INIT";
 
 /// The paths of s6-overlay, systemd and other init systems, which exit unless they are process 1.
@@ -53,7 +53,8 @@ impl Engine {
             let found = self.call("look at an image", async |client| {
                 client.inspect_image(name).await
             });
-            // Without the image, the next request fails with a better message.
+            // Ignore an error here. If the image is missing, creating the container fails with a
+            // better message.
             image = found.await.ok().and_then(|found| found.config);
         }
         let image = image.unwrap_or_default();

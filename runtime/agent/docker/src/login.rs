@@ -9,7 +9,7 @@ use tepui_images::{Credentials, Login, Reference};
 /// The registry credentials for a pull: the operator's, and those that the task supplied.
 #[derive(Clone, Debug, Default)]
 pub struct Logins {
-    /// The agent's logins when it started.
+    /// The agent's own logins, as they were when it started.
     of_agent: Credentials,
     /// The file to reread for each pull, because some credentials expire within hours.
     file: Option<PathBuf>,
@@ -90,7 +90,8 @@ impl Logins {
         &self,
         image: &str,
     ) -> (Option<DockerCredentials>, Option<String>) {
-        // The engine explains what is wrong with the name.
+        // An invalid image name has no login. The pull then fails with the engine's explanation of
+        // what is wrong.
         let Ok(reference) = image.parse::<Reference>() else {
             return (None, None);
         };

@@ -27,7 +27,8 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::thread;
 
-/// The extension of a pin directory, which is next to the container's record.
+/// The file name extension of a container's pin directory, which is next to the container's record
+/// file.
 const ENDING: &str = "pins";
 
 /// The pins of a container that is being started.
@@ -36,7 +37,7 @@ pub(crate) struct Pins {
     directory: PathBuf,
 }
 
-/// What a pin shows.
+/// The content that appears at a pinned path.
 enum Pin<'a> {
     /// An open file or directory, as a detached mount.
     Mount(OwnedFd),
@@ -44,7 +45,7 @@ enum Pin<'a> {
 }
 
 impl Pins {
-    /// The pins of the container with this record. Creates nothing yet.
+    /// The pins of the container whose record file is `record`. Creates nothing on disk yet.
     pub(crate) fn beside(record: &Path) -> Pins {
         let mut directory = record.as_os_str().to_owned();
         directory.push(format!(".{ENDING}"));
@@ -53,11 +54,12 @@ impl Pins {
         }
     }
 
-    /// Returns the path for the engine of each source. `engine` is the engine's pid, if it is
-    /// known. Blocks. Call [`Pins::remove`] afterwards, even after an error.
+    /// Pins each source, and returns the paths to pass to the engine, in the same order. `engine`
+    /// is the engine's pid, if it is known. Blocks. Call [`Pins::remove`] afterwards, even after an
+    /// error.
     ///
     /// # Errors
-    /// When a path has a link in it, or this process may not mount.
+    /// If a path contains a symlink, or this process lacks permission to mount.
     pub(crate) fn make<'a>(
         &self,
         sources: impl Iterator<Item = &'a Source>,
@@ -70,8 +72,9 @@ impl Pins {
                 Source::Secret(value) => Pin::Secret(value),
                 Source::Directory(directory) => {
                     let opened = directories::open(directory)?;
-                    // An agent that is not root cannot mount. Nor does it need to: its tasks run as
-                    // its user, and can use the engine directly.
+                    // No pin is needed for the operator's own directory, whose path no task can
+                    // change. An agent that is not root cannot mount, but needs no pins either: its
+                    // tasks run as its user, and can use the engine directly.
                     if directory.is_root() || !geteuid().is_root() {
                         // Avoid a trailing slash, because the path may be a file.
                         paths.push(directory.root.join(&directory.below).components().collect());
@@ -122,7 +125,8 @@ impl Pins {
         Ok(())
     }
 
-    /// Removes the pins, if there are any. Never deletes what is in them. Blocks.
+    /// Unmounts and removes the pins, if there are any. Never deletes the contents of a pinned
+    /// volume. Blocks.
     pub(crate) fn remove(&self) {
         match self.try_remove() {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -144,7 +148,7 @@ impl Pins {
             unless_no_mount(mount_change(pin?.path(), private))?;
         }
         unless_no_mount(unmount(&self.directory, UnmountFlags::DETACH))?;
-        // This also removes the mounts that other namespaces have there.
+        // Removing the directory also detaches whatever other mount namespaces have mounted on it.
         fs::remove_dir(&self.directory)
     }
 
@@ -161,8 +165,8 @@ impl Pins {
     }
 }
 
-/// Removes the mounts that an agent has left in the directory of its records if it died while it
-/// started a container. Call this before any container is started. Blocks.
+/// Removes the pins in the `records` directory. An agent leaves them behind if it dies while
+/// starting a container. Call this before any container is started. Blocks.
 pub fn remove_pins(records: &Path) {
     let entries = fs::read_dir(records).into_iter().flatten().flatten();
     for directory in entries.map(|entry| entry.path()) {
@@ -172,7 +176,7 @@ pub fn remove_pins(records: &Path) {
     }
 }
 
-/// A mount of an open file or directory, with the mounts in it.
+/// Creates a detached bind mount of an open file or directory, including its submounts.
 fn detached(opened: &OwnedFd) -> Result<OwnedFd, Errno> {
     let flags = OpenTreeFlags::OPEN_TREE_CLONE
         | OpenTreeFlags::OPEN_TREE_CLOEXEC

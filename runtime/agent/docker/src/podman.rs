@@ -4,8 +4,9 @@ use bollard::errors::Error as ClientError;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-/// Reads the description of a container, or a list of containers, that the client library has
-/// rejected for such a state. Other results are not changed.
+/// Recovers a response that the client library rejected because it contains a container state that
+/// only Podman has. The response describes one container or lists several. Any other result is
+/// returned unchanged.
 pub(crate) fn with_known_states<T: DeserializeOwned>(
     answer: Result<T, ClientError>,
 ) -> Result<T, ClientError> {

@@ -17,8 +17,8 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    /// Opens a process that the engine reported. `None` if it is gone, or if this agent cannot see
-    /// it because the engine has other process ids.
+    /// Opens the process with a pid that the engine reported. `None` if the process is gone, or if
+    /// this agent cannot see it because the engine runs in another PID namespace.
     pub(crate) fn of_container(pid: i64, container: &str) -> Option<Process> {
         let pid = Pid::from_raw(i32::try_from(pid).ok()?)?;
         let descriptor = pidfd_open(pid, PidfdFlags::NONBLOCK).ok()?;

@@ -17,8 +17,8 @@ pub struct ListedContainer {
     pub framework_id: String,
     /// The id of its task.
     pub task_id: String,
-    /// Whether the container is running. For other containers, [`Engine::resume`] returns the
-    /// result.
+    /// Whether the container is running. If it is not, [`Engine::resume`] still gives access to its
+    /// exit status.
     pub is_running: bool,
 }
 
@@ -81,7 +81,8 @@ impl Engine {
 fn found(summary: &ContainerSummary, owner: &str) -> Option<ListedContainer> {
     let labels = summary.labels.as_ref()?;
     let label = |name: &str| labels.get(name).cloned();
-    // Do not rely on the engine's filter: containers of others must never be touched.
+    // Check the label again instead of relying on the engine's filter: containers that belong to
+    // other agents or programs must never be touched.
     if label(LABEL_AGENT)? != owner {
         return None;
     }

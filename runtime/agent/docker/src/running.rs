@@ -32,7 +32,7 @@ const STOP_SIGNALS: [(&str, Signal); 7] = [
     ("WINCH", Signal::WINCH),
 ];
 
-/// A port of the host that leads to the container.
+/// A host port that is forwarded to the container.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Port {
     /// The port on the host.
@@ -54,10 +54,10 @@ pub struct Running {
     end: watch::Receiver<Option<End>>,
 }
 
-/// What does not change while the container runs.
+/// The data about a container that all clones of [`Running`] share.
 pub(crate) struct State {
     pub(crate) name: String,
-    /// The engine's own id.
+    /// The id that the engine assigned to the container.
     pub(crate) id: String,
     pid: Option<u32>,
     process: Option<Process>,
@@ -66,7 +66,7 @@ pub(crate) struct State {
     addresses: Vec<IpAddr>,
     ports: Vec<Port>,
     pub(crate) memory_max_bytes: Option<u64>,
-    /// The file by which a restarted agent would continue the output.
+    /// The record file that lets a restarted agent resume copying the output.
     record: PathBuf,
     written: Vec<PathBuf>,
     /// Whether the container had to be signalled without the engine.
@@ -74,7 +74,7 @@ pub(crate) struct State {
 }
 
 impl Running {
-    /// Starts to follow a container: its output, and its end.
+    /// Starts copying a container's output and waiting for its exit, in the background.
     pub(crate) fn follow(
         engine: Engine,
         name: String,
@@ -115,7 +115,8 @@ impl Running {
         Running { engine, state, end }
     }
 
-    /// The engine's own id of the container. The names of the container's cgroups contain it.
+    /// The id that the engine assigned to the container. The names of the container's cgroups
+    /// contain it.
     #[must_use]
     pub fn id(&self) -> &str {
         &self.state.id
@@ -146,22 +147,23 @@ impl Running {
         &self.state.addresses
     }
 
-    /// The ports of the host that lead to the container.
+    /// The host ports that are forwarded to the container.
     #[must_use]
     pub fn ports(&self) -> &[Port] {
         &self.state.ports
     }
 
-    /// The directories of the host with what the container has written outside of its sandbox and
-    /// of the volumes that it has requested. The changes to its image are among them only if the
+    /// The host directories that hold what the container has written outside its sandbox and its
+    /// requested volumes. The directory with its changes to the image is included only if the
     /// engine uses overlayfs.
     #[must_use]
     pub fn written(&self) -> &[PathBuf] {
         &self.state.written
     }
 
-    /// Resolves when the container has exited after a signal that the engine could not deliver.
-    /// [`Running::wait`] may wait for the engine much longer then.
+    /// Resolves when the container has exited after the agent had to signal it directly, because
+    /// the engine could not. In that case [`Running::wait`] may take much longer, because it waits
+    /// for the engine.
     pub async fn stopped_without_engine(&self) {
         let mut is_bypassed = self.state.is_bypassed.subscribe();
         // The sender lives as long as this value.
@@ -185,11 +187,12 @@ impl Running {
         self.signal(&self.state.stop_signal).await
     }
 
-    /// Sends the image's stop signal, usually SIGTERM, and kills the container if it has not ended
-    /// after `grace`. Returns then, or when it has ended. A second call can shorten the time.
+    /// Sends the image's stop signal, usually SIGTERM, and kills the container if it is still
+    /// running after `grace`. Returns once the container has exited or the kill was sent. A second
+    /// call with a shorter `grace` kills it sooner.
     ///
     /// # Errors
-    /// When the container cannot be signalled. It may still run.
+    /// If the container cannot be signalled. It may still be running.
     pub async fn stop(&self, grace: Duration) -> Result<(), Error> {
         self.terminate().await?;
         match timeout(grace, self.state.ended(&self.engine)).await {
@@ -198,10 +201,11 @@ impl Running {
         }
     }
 
-    /// Kills all processes of the container at once. No error if it has ended.
+    /// Kills all processes of the container immediately. Succeeds if the container has already
+    /// exited.
     ///
     /// # Errors
-    /// When neither the engine nor the kernel does so.
+    /// If the signal can be sent neither through the engine nor directly.
     pub async fn kill(&self) -> Result<(), Error> {
         self.signal("SIGKILL").await
     }
@@ -238,12 +242,12 @@ impl Running {
         }
     }
 
-    /// Removes a container that has exited, or kills and removes one that runs, with its unnamed
-    /// volumes. Call this as soon as the container's exit is recorded: until then, a restarted
-    /// agent can still read it.
+    /// Removes the container and its anonymous volumes, killing it first if it is still running.
+    /// Call this as soon as the container's exit is recorded, but not earlier: a restarted agent
+    /// can read the exit status only while the container exists.
     ///
     /// # Errors
-    /// When the engine does not respond. The container is then an orphan.
+    /// If the engine does not respond. The container is then left as an orphan.
     pub async fn remove(&self) -> Result<(), Error> {
         self.engine.remove_named(&self.state.name).await?;
         let state = Arc::clone(&self.state);
@@ -259,7 +263,8 @@ impl State {
         let pid = inspected.state.as_ref().and_then(|state| state.pid);
         let pid = pid.filter(|pid| *pid > 0);
         let process = pid.and_then(|pid| Process::of_container(pid, &id));
-        // If the agent runs in a container, the PID may refer to an unrelated process.
+        // Report the PID only if the process was verified. If the agent runs in a container, the
+        // engine's PID may refer to an unrelated process here.
         let pid = if process.is_some() { pid } else { None };
         let written = written::directories(&inspected, pid);
         let config = inspected.config.unwrap_or_default();
@@ -300,8 +305,8 @@ impl State {
         }
     }
 
-    /// Waits until the container has exited. Cheap, except for containers whose process this agent
-    /// cannot see.
+    /// Waits until the container has exited. This is cheap if the agent can see the container's
+    /// process. Otherwise it has to poll the engine.
     pub(crate) async fn ended(&self, engine: &Engine) {
         if let Some(process) = &self.process
             && process.ended().await.is_ok()
@@ -318,7 +323,7 @@ impl State {
     }
 }
 
-/// Whether the engine considers a container as running.
+/// Whether the engine reports the container as running.
 pub(crate) fn is_running(inspected: &ContainerInspectResponse) -> bool {
     let state = inspected.state.as_ref();
     state.is_some_and(|state| state.running == Some(true))

@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 
 const ACTION: &str = "start a container";
 
-/// How often the agent requests a started container's state before it gives up.
+/// How many times the agent requests a started container's state before it gives up.
 const INSPECTIONS_MAX: usize = 3;
 
 impl Engine {
@@ -61,12 +61,13 @@ impl Engine {
             self.start_pinned(name, body, sandbox).await
         };
         let started = started.await;
-        // The next agent removes what is left after a panic.
+        // If the removal panics, the next agent process removes the remaining pins.
         let _ = tokio::task::spawn_blocking(move || pins.remove()).await;
         started
     }
 
-    /// The request to create a container, with paths that no task can change.
+    /// Pins the container's host mounts, and returns the creation request with the pinned paths,
+    /// which no task can change.
     async fn pin(&self, container: Container, pins: Pins) -> Result<ContainerCreateBody, Error> {
         let Container {
             mut body, sources, ..
@@ -77,7 +78,7 @@ impl Engine {
         let engine = UnixStream::connect(self.socket()).await.ok();
         let pid = engine.and_then(|engine| engine.peer_cred().ok()?.pid());
         blocking(move || {
-            // The pid is 0 if the engine has other process ids.
+            // The pid is 0 if the engine runs in another PID namespace.
             let paths = pins.make(sources.values(), pid.filter(|pid| *pid > 0))?;
             let host = body.host_config.get_or_insert_default();
             let mounts = host.mounts.get_or_insert_default();
@@ -106,8 +107,10 @@ impl Engine {
                     let output = Output::open(sandbox, true).await?;
                     return self.observe(&name, output, None).await;
                 }
-                // An engine that was killed during the start still reports "created", although the
-                // program may have run. Only an engine that was not restarted has this event.
+                // An engine that was killed while starting the container still reports "created",
+                // although the program may have run. The engine loses its events when it restarts,
+                // so a "create" event proves that it was not restarted and that the state is
+                // accurate.
                 let is_certain = event(self, &name, "create").await?.is_some();
                 self.remove_named(&name).await?;
                 if !is_certain {
@@ -153,7 +156,8 @@ impl Engine {
         let created = self.call_within(limit, "create a container", async |client| {
             client.create_container(Some(options), body).await
         });
-        // The engine may have been replaced by one with other drivers.
+        // After a failure, clear the cached log drivers: the engine may have been replaced by one
+        // with other drivers.
         let created = created
             .await
             .inspect_err(|_| *self.log_drivers().lock() = None);
@@ -175,7 +179,7 @@ impl Engine {
         self.observe(name, output, Some(pieces)).await
     }
 
-    /// Asks for the state of a started container, and follows it from then on.
+    /// Requests the state of a started container, and from then on tracks its output and its exit.
     async fn observe(
         &self,
         name: &str,

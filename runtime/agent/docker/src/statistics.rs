@@ -1,4 +1,4 @@
-//! What a container uses, under Mesos' names.
+//! The resource usage of a container, with Mesos' field names.
 
 use crate::error::Error;
 use crate::running::Running;
@@ -11,17 +11,17 @@ use tepui_mesos::v1::ResourceStatistics;
 const NANOS_PER_SEC: f64 = 1e9;
 
 impl Running {
-    /// Measures the container. What the host does not measure is `None`, and so are the limits,
-    /// except for memory. This takes up to a second, as the engine measures at that interval.
-    /// Measure several containers at the same time.
+    /// Measures the container's resource usage. Values that the host does not measure are `None`,
+    /// and so are all limits except the memory limit. This takes up to a second, which is the
+    /// engine's sampling interval, so measure several containers concurrently.
     ///
     /// # Errors
-    /// When the engine does not respond, or the container has exited.
+    /// If the engine does not respond, or the container has exited.
     pub async fn statistics(&self) -> Result<ResourceStatistics, Error> {
         let action = "measure a container";
         let options = StatsOptions {
             stream: false,
-            // Otherwise the engine would wait for one more interval.
+            // Without `one_shot`, the engine would wait for a second sample.
             one_shot: true,
         };
         let measured = self.engine.call(action, async |client| {
@@ -83,7 +83,7 @@ fn convert(measured: &ContainerStatsResponse) -> ResourceStatistics {
 }
 
 fn add_memory(memory: &ContainerMemoryStats, statistics: &mut ResourceStatistics) {
-    // The names of cgroups of version 1 and of version 2.
+    // Each counter is looked up under two names: its name in cgroup v1, and in cgroup v2.
     let part = |names: [&str; 2]| {
         let parts = memory.stats.as_ref()?;
         names.iter().find_map(|name| parts.get(*name)).copied()

@@ -9,10 +9,10 @@ use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::timeout;
 
-/// The longest head of a response, and the longest error that is read.
+/// The size limit for the headers of a response, and for the body of an error response.
 const HEAD_BYTES_MAX: usize = 16 << 10;
 
-/// How many bytes of each output may wait to be read.
+/// The buffer size for each of stdout and stderr, in bytes.
 const WAITING_BYTES: usize = 64 << 10;
 
 /// The frame header of output without a terminal: the stream type, three zeros, and the length.
@@ -23,7 +23,7 @@ const HEADER_BYTES: usize = 8;
 pub struct Streams {
     /// The program's input. Shut it down to end the input.
     pub stdin: OwnedWriteHalf,
-    /// The program's output. With a terminal, this is all that it shows.
+    /// The program's stdout. With a terminal, this carries all of the program's output.
     pub stdout: DuplexStream,
     /// The program's stderr. Empty with a terminal.
     pub stderr: DuplexStream,
@@ -58,7 +58,8 @@ pub(crate) async fn start(
     let (stdout, to_stdout) = duplex(WAITING_BYTES);
     let (stderr, to_stderr) = duplex(WAITING_BYTES);
     tokio::spawn(async move {
-        // Both outputs end with this task. An error means that the engine or the reader is gone.
+        // Both output streams close when this tokio task finishes. An error means that the engine
+        // or the reader is gone.
         let _ = match has_terminal {
             true => copy(from, to_stdout).await,
             false => divide(from, to_stdout, to_stderr).await,

@@ -1,4 +1,5 @@
-//! Programs that clients control while they run in a container, for example a shell.
+//! Runs interactive programs, such as a shell, in a running container on behalf of a client. Such a
+//! program is called a visit.
 
 use crate::engine::Engine;
 use crate::error::Error;
@@ -20,7 +21,7 @@ const ACTION: &str = "run a program in a container";
 const INSPECTIONS_MAX: usize = 500;
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// The pause for a program whose process this agent cannot see.
+/// The polling interval for a program whose process this agent cannot see.
 const LONG_PAUSE: Duration = Duration::from_secs(1);
 
 /// By default the engine detaches on ctrl-P ctrl-Q. The sequence cannot be disabled, so use one
@@ -46,12 +47,12 @@ pub struct Visit {
 }
 
 impl Running {
-    /// Starts a program in the container, with the container's environment and user, and with a
-    /// terminal if `terminal` has its size. An error of the program's start may also arrive as its
-    /// output.
+    /// Starts a program in the container, with the container's environment and user. If `terminal`
+    /// is set, the program gets a terminal of that size. If the program fails to start, the error
+    /// message may arrive as its output instead of being returned.
     ///
     /// # Errors
-    /// When the container has exited, or the engine refuses.
+    /// If the container has exited, or the engine refuses.
     pub async fn visit(
         &self,
         program: Program,
@@ -78,7 +79,7 @@ impl Running {
             process: process.map(Arc::new),
         };
         if let Some(size) = terminal {
-            // The program may have exited.
+            // Ignore errors: the program may already have exited.
             let _ = visit.resize(size).await;
         }
         Ok((visit, streams))
@@ -128,7 +129,8 @@ impl Visit {
     /// Waits for the program to exit. Returns its exit code, or 128 + signal; `None` if unknown.
     pub async fn wait(&self) -> Option<i32> {
         if let Some(process) = &self.process {
-            // If this fails, the engine is asked more often.
+            // If waiting for the process fails, the loop below polls the engine until the program
+            // exits.
             let _ = process.ended().await;
         }
         let mut tries = 0;

@@ -32,7 +32,7 @@ use tokio::net::UnixStream;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-/// The statuses that engines record for containers that they have lost.
+/// The exit statuses that engines make up for a container whose real status they have lost.
 pub(crate) const SUBSTITUTES: [i32; 2] = [0, 255];
 
 /// The pause before a broken [`IdleConnection`] is replaced.
@@ -41,14 +41,15 @@ const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 /// How often a container's process is checked while there is no [`IdleConnection`].
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// No engine cleans up after a container, is killed, and starts again within this many ms.
+/// The minimum time in which an engine can clean up after a container, be killed, and start again,
+/// in milliseconds.
 const RESTART_MILLIS_MIN: i64 = 300;
 
 /// An idle connection to the engine. As long as it is open, the engine was not restarted.
 #[derive(Debug)]
 pub(crate) struct IdleConnection {
     stream: UnixStream,
-    /// When the engine had answered on it, in milliseconds since 1970.
+    /// When the engine responded on this connection, in milliseconds since 1970.
     since: i64,
     /// When the engine's process began, if this agent can see that process.
     engine_began: Option<i64>,
@@ -64,7 +65,8 @@ impl IdleConnection {
         stream.write_all(request).await?;
         stream.read_u8().await?;
         let since = millis(SystemTime::now());
-        // A socket may belong to systemd, which passes it to each new engine.
+        // The peer may be systemd, which owns the socket and passes it to each new engine. So use
+        // the peer's start time only if the peer is `dockerd`.
         let pid = stream.peer_cred()?.pid();
         let engine_began = pid.and_then(|pid| began(pid, "dockerd"));
         Ok(IdleConnection {
@@ -74,7 +76,8 @@ impl IdleConnection {
         })
     }
 
-    /// Asks the kernel, because [`IdleConnection::broken`] may resolve late.
+    /// Whether the connection is still open. Asks the kernel directly, because
+    /// [`IdleConnection::broken`] may resolve late.
     fn is_open(&self) -> bool {
         let mut waiting = [PollFd::new(&self.stream, PollFlags::RDHUP)];
         poll(&mut waiting, Some(&Timespec::default())) == Ok(0)
@@ -92,9 +95,10 @@ impl IdleConnection {
     }
 }
 
-/// When the process `pid` began, in milliseconds since 1970. `None` unless it has this name.
+/// When the process `pid` started, in milliseconds since 1970. `None` unless the process is called
+/// `name`.
 fn began(pid: i32, name: &str) -> Option<i64> {
-    /// The kernel reports times in ticks of this length, whatever its own rate is.
+    /// The unit of process times in `/proc`, regardless of the kernel's internal tick rate.
     const TICK_MILLIS: i64 = 10;
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let fields = stat.strip_prefix(&format!("{pid} ({name}) "))?;
@@ -122,8 +126,9 @@ pub(crate) async fn keep_connected(
     }
 }
 
-/// Waits until a process has exited. Returns when it was last seen running while the engine was
-/// away, in milliseconds since 1970.
+/// Waits until `process` has exited. While there is no connection to the engine, polls whether the
+/// process is running. Returns the last time that it was, in milliseconds since 1970, or `None` if
+/// there was no such poll.
 pub(crate) async fn last_seen(process: &Process, mut present: PresentConnection) -> Option<i64> {
     let mut seen = None;
     let looking = async {
@@ -142,16 +147,18 @@ pub(crate) async fn last_seen(process: &Process, mut present: PresentConnection)
     seen
 }
 
-/// Whether the exit time `finished` cannot stem from the engine's startup. `seen` is the result of
-/// [`last_seen`]. Call this after the engine has reported the exit.
+/// Whether the exit time `finished` is certainly real, and was not made up by an engine during its
+/// startup. `seen` is the result of [`last_seen`]. Call this after the engine has reported the
+/// exit.
 pub(crate) fn is_timely(engine: &Engine, finished: i64, seen: Option<i64>) -> bool {
     let idle = engine.idle_connection().borrow().clone();
     idle.is_some_and(|idle| idle.since < finished && idle.is_open())
         || seen.is_some_and(|seen| finished < seen + RESTART_MILLIS_MIN)
 }
 
-/// Whether the running engine began before a container that started at `started`. This is the only
-/// evidence for a container that ended on a busy host while the agent was down.
+/// Whether the running engine's process is older than a container that started at `started`. For a
+/// container that exited on a busy host while the agent was down, this is the only evidence that
+/// its exit status is real.
 pub(crate) async fn is_older(engine: &Engine, started: i64) -> bool {
     // An agent that has just started may not be connected yet.
     let mut present = engine.idle_connection();
@@ -163,7 +170,8 @@ pub(crate) async fn is_older(engine: &Engine, started: i64) -> bool {
     idle.is_some_and(|idle| idle.engine_began.is_some_and(is_before) && idle.is_open())
 }
 
-/// Whether the engine has an event for the end of the container with its id `id` and this status.
+/// Whether the engine has an event that reports the exit of container `id` with this status. `id`
+/// is the engine's id for the container.
 pub(crate) async fn has_event(engine: &Engine, id: &str, status: i32) -> Result<bool, Error> {
     let attributes = event(engine, id, "die")
         .await?
@@ -181,7 +189,7 @@ pub(crate) async fn event(
     let filter = |key: &str, value: &str| (key.to_owned(), vec![value.to_owned()]);
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     let options = EventsOptions {
-        // Without both times, the engine sends only future events.
+        // Unless both `since` and `until` are set, the engine sends only future events.
         since: Some(String::from("1")),
         until: Some(format!("{}.{:09}", now.as_secs(), now.subsec_nanos())),
         filters: Some(HashMap::from([

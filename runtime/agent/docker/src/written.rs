@@ -4,9 +4,9 @@ use bollard::models::ContainerInspectResponse;
 use std::fs;
 use std::path::PathBuf;
 
-/// The directories of the host with the changes to a container's image, and with the unnamed
-/// volumes that the image declares. The files that the engine mounts in `/etc` are among them.
-/// `pid` is the container's first process, if this agent can see it.
+/// The host directories that hold a container's changes to its image, and the anonymous volumes
+/// that the image declares. The files that the engine mounts in the container's `/etc` are
+/// included. `pid` is the container's first process, if this agent can see it.
 pub(crate) fn directories(inspected: &ContainerInspectResponse, pid: Option<i64>) -> Vec<PathBuf> {
     let host = inspected.host_config.iter();
     let requested = host.flat_map(|host| host.mounts.iter().flatten());
@@ -18,7 +18,8 @@ pub(crate) fn directories(inspected: &ContainerInspectResponse, pid: Option<i64>
             name.is_some_and(|name| !name.is_empty() && !named.contains(&name))
         })
         .filter_map(|mount| mount.source.as_ref().map(PathBuf::from));
-    // Not every version of the engine reports this directory, but the kernel does.
+    // Not every version of the engine reports the writable layer's directory, so look for it in the
+    // container's mount table.
     let table = pid.and_then(|pid| fs::read(format!("/proc/{pid}/mountinfo")).ok());
     let changes = table.and_then(|table| changes(&String::from_utf8_lossy(&table)));
     let reported = || {
@@ -35,7 +36,7 @@ pub(crate) fn directories(inspected: &ContainerInspectResponse, pid: Option<i64>
     directories.chain(etc.map(PathBuf::from)).collect()
 }
 
-/// The writable layer of the root file system in a table of mounts.
+/// Finds the writable layer of the root file system in the text of a mount table.
 fn changes(table: &str) -> Option<PathBuf> {
     let is_root = |line: &&str| line.split(' ').nth(4) == Some("/");
     let mut options = table.lines().find(is_root)?.rsplit(' ').next()?.split(',');

@@ -39,7 +39,7 @@ impl Login {
 #[derive(Clone, Default)]
 pub struct Credentials {
     logins: BTreeMap<String, Entry>,
-    /// Registry to credential helper.
+    /// The credential helper for each registry.
     helpers: BTreeMap<String, String>,
     /// The credential helper for all other registries.
     default_helper: Option<String>,
@@ -103,7 +103,7 @@ impl Credentials {
             if let Some(keys) = value.as_object_mut() {
                 keys.retain(|key, value| !value.is_null() && (uses_helpers || key == "auths"));
             }
-            // The error of serde quotes the value, which may be a password.
+            // Discard serde's error, because it quotes the value, which may be a password.
             serde_json::from_value(value).map_err(|_| invalid(&"an entry has the wrong type"))?
         } else {
             // A config.json without logins may have other settings at the top level.
@@ -129,13 +129,14 @@ impl Credentials {
         best(&self.logins, reference)?.login().ok()?
     }
 
-    /// Identifies callers with the same login for the image's registry. `None` if there is no
-    /// login, so that the image is pulled anonymously.
+    /// A secret string that is equal for all callers with the same login for the image's registry.
+    /// `None` if there is no login, so that the image is pulled anonymously.
     pub(crate) fn secret(&self, reference: &Reference) -> Option<String> {
         Some(self.stored(reference)?.basic())
     }
 
-    /// Identifies callers with the same logins for all registries. `None` if there are no entries.
+    /// A secret string that is equal for all callers with the same logins for all registries.
+    /// `None` if there are no entries.
     pub(crate) fn all_secrets(&self) -> Option<String> {
         let line = |(key, entry): (&String, &Entry)| {
             let login = entry.login().ok().flatten().map(|login| login.basic());
@@ -157,7 +158,8 @@ impl Credentials {
             return helper::ask(program, reference).await;
         }
         let login = match best(&self.logins, reference) {
-            // Docker leaves an empty entry where a program stores the login.
+            // Docker leaves an empty entry for a registry whose login is stored by a credential
+            // helper. Such an entry yields `None`.
             Some(entry) => entry.login().map_err(Error::Credentials)?,
             None => None,
         };

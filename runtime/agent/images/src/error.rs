@@ -2,7 +2,8 @@
 
 pub(crate) use tepui_http::excerpt;
 
-/// Why a pull or a change of the store failed. All waiters of a shared pull receive a clone.
+/// Why a pull or a change to the store failed. All callers that wait for a shared pull receive a
+/// clone.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The text is not an image name.

@@ -7,8 +7,8 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// How many user and group ids the files of an image can have, from 0 on. Docker has the same
-/// limit. Files with higher ids belong to `nobody`.
+/// The number of user and group ids, starting at 0, that the files of an image can have. Docker has
+/// the same limit. Files with higher ids are given to the overflow user 65534.
 pub const ID_COUNT: u32 = 1 << 31;
 
 /// An image on this host. Its layers are not evicted while this value or a clone of it exists.
@@ -18,9 +18,9 @@ pub struct Image {
     /// The digest of the manifest, or of the index for several platforms, that the name was
     /// resolved to. `name@digest` pulls the same image again.
     pub digest: Digest,
-    /// Directories for overlayfs (`lowerdir`), lowest first. Files are owned by the image's own
-    /// ids. The mode and owner of `/` come from the upper directory: copy them from the last of
-    /// these.
+    /// The layer directories for overlayfs (`lowerdir`), lowest first. Files are owned by the
+    /// image's own ids. overlayfs takes the mode and owner of `/` from the upper directory, so copy
+    /// them there from the last layer.
     pub layers: Vec<PathBuf>,
     /// What to run in the image.
     pub config: Config,

@@ -16,7 +16,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tokio::sync::Semaphore;
 
-/// Layers that are unpacked at the same time. A higher number would slow down running tasks.
+/// The maximum number of layers that are unpacked at the same time. A higher number would slow down
+/// running tasks.
 const UNPACKING_MAX: usize = 2;
 
 /// What all pulls of an agent share.
@@ -93,8 +94,8 @@ impl Images {
         &self.agent.options.directory
     }
 
-    /// Whether an image of this name is on the disk. A pull of it may still ask the registry
-    /// whether the caller may use it.
+    /// Whether an image with this name is on the disk. Pulling it may still require a request to
+    /// the registry, to check that the caller may use it.
     pub fn has(&self, reference: &Reference) -> bool {
         self.agent.store.named(&reference.to_string()).is_some()
     }
@@ -165,7 +166,8 @@ impl Images {
         self.agent.store.evict(&self.digests(excluded), bytes)
     }
 
-    /// The digests of these images, as far as they are on the disk or named by digest.
+    /// The digests of the `named` images. An image is omitted if it is not on the disk and its
+    /// reference contains no digest.
     fn digests(&self, named: &[Reference]) -> BTreeSet<Digest> {
         let store = &self.agent.store;
         let digest = |reference: &Reference| {

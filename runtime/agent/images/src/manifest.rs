@@ -7,7 +7,8 @@ use crate::registry::DOCUMENT_MAX;
 use serde::Deserialize;
 use std::collections::BTreeSet;
 
-/// overlayfs mounts at most 500 layers, and the store may add one.
+/// The maximum number of layers in an image. overlayfs mounts at most 500, and the store may add
+/// one of its own.
 const LAYERS_MAX: usize = 499;
 const PLATFORMS_MAX: usize = 10_000;
 
@@ -18,7 +19,7 @@ pub(crate) struct Descriptor {
     #[serde(default)]
     media_type: String,
     pub(crate) digest: Digest,
-    /// Bytes.
+    /// The size in bytes.
     pub(crate) size: u64,
     platform: Option<Platform>,
 }
@@ -69,7 +70,8 @@ impl Manifest {
                 check_image(&config, &layers)?;
                 Ok(Manifest::Image { config, layers })
             }
-            // If a document is both, clients could disagree about which image it is.
+            // A document must be either a manifest or an index. If it is both, clients could
+            // disagree about which image it describes.
             _ => Err(invalid(
                 "its manifest is neither an image nor an index of images",
             )),
@@ -101,7 +103,7 @@ fn check_image(config: &Descriptor, layers: &[Descriptor]) -> Result<(), Error> 
     }
 }
 
-/// This machine's architecture, by the names of image indexes.
+/// This machine's architecture, under the name that image indexes use for it.
 pub(crate) fn host_architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",

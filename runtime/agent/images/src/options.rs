@@ -14,9 +14,9 @@ pub struct Options {
     pub docker_config: Option<PathBuf>,
     /// The credentials for all pulls, if there is no `docker_config`.
     pub credentials: Option<Credentials>,
-    /// Registries that may be used without TLS, or with any certificate: `host`, `host:port`, or a
-    /// range such as `10.0.0.0/8` for those that are named by their address. Loopback may always be
-    /// used without TLS.
+    /// Registries that may be used without TLS, or with any certificate. Each entry is `host`,
+    /// `host:port`, or a range such as `10.0.0.0/8`, which matches registries that are specified by
+    /// IP address. Registries on loopback never require TLS.
     pub plain_http: Vec<String>,
     /// Certificates that are trusted in addition to the host's: a PEM file for all registries, or a
     /// directory like Docker's `certs.d`, with a directory for each `host` or `host:port`. Read
@@ -24,8 +24,8 @@ pub struct Options {
     pub certificates: Option<PathBuf>,
     /// Evict unused images when the layers have more bytes than this in total.
     pub size_max: Option<u64>,
-    /// Evict unused images when the disk has fewer free bytes than this. Pulls fail if that is not
-    /// enough.
+    /// Evict unused images when the disk has fewer free bytes than this. Pulls fail if eviction
+    /// cannot free enough space.
     pub free_min: u64,
     /// Limits for single images.
     pub limits: Limits,

@@ -5,7 +5,7 @@ use rustix::thread::set_no_new_privs;
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
 
-/// `LANDLOCK_ACCESS_FS_WRITE_FILE`, and the access rights from `REMOVE_DIR` to `REFER`.
+/// `LANDLOCK_ACCESS_FS_WRITE_FILE`, and the access flags from `REMOVE_DIR` to `REFER`.
 const WRITE: u64 = 0b11_1111_1111_0010;
 /// `LANDLOCK_ACCESS_FS_TRUNCATE`, from version 3 on.
 const TRUNCATE: u64 = 1 << 14;
@@ -27,13 +27,14 @@ pub fn is_available() -> bool {
     handled_access().is_some()
 }
 
-/// The access rights that this kernel's Landlock can restrict.
+/// The kinds of access that this kernel's Landlock can restrict.
 fn handled_access() -> Option<u64> {
     let call = libc::SYS_landlock_create_ruleset;
     // SAFETY: with this flag, the call only returns a number.
     #[allow(unsafe_code)]
     match unsafe { libc::syscall(call, NONE, NONE, CREATE_RULESET_VERSION) } {
-        // Version 1, before Linux 5.19, would refuse every hard link between two directories.
+        // Do not use Landlock version 1 (before Linux 5.19), which would refuse every hard link
+        // between two directories.
         ..=1 => None,
         2 => Some(WRITE),
         _ => Some(WRITE | TRUNCATE),
@@ -57,8 +58,8 @@ pub fn write_only_in(directory: BorrowedFd<'_>) -> io::Result<()> {
     };
     let directory = directory.as_raw_fd();
     let rule = Beneath { allowed, directory };
-    // SAFETY: the kernel only reads the two values, which have its layout. The first call returns
-    // a new descriptor, which nothing else owns.
+    // SAFETY: the kernel only reads the two structs, which have the layout that it expects. The
+    // first call returns a new descriptor, which nothing else owns.
     #[allow(unsafe_code)]
     unsafe {
         let call = libc::SYS_landlock_create_ruleset;

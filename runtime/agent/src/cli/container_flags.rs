@@ -246,8 +246,9 @@ impl ContainerFlags {
         parsed.map_err(|error| format!("invalid --default_container_dns: {error}"))
     }
 
-    /// The directories to search for CNI plugins. Extra ones are added here, because scripts read
-    /// the flag's default.
+    /// The directories to search for CNI plugins. If the flag has its default value,
+    /// `/usr/libexec/cni` is added here. It is not part of the default itself, because scripts read
+    /// that default.
     pub(super) fn plugins_dirs(&self) -> Vec<PathBuf> {
         let mut directories = self.network_cni_plugins_dir.clone();
         if std::env::split_paths(USUAL_PLUGINS).eq(directories.iter().cloned()) {

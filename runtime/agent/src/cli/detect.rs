@@ -10,18 +10,18 @@ use tepui_mesos::convert::resources;
 use tepui_mesos::{json, v1};
 use tepui_node::cli::Failure;
 
-/// How much memory is reserved for the host itself, as in Mesos. If the host has less than 2 GiB,
-/// it is half of that.
+/// How much memory is reserved for the host itself, as in Mesos. A host with less than 2 GiB
+/// reserves half of its memory instead.
 const MEMORY_KEPT_MB: u64 = 1_024;
 
-/// How much of the disk is reserved for the host itself, as in Mesos. If the disk has less than 10
-/// GiB, it is half of that.
+/// How much of the disk is reserved for the host itself, as in Mesos. On a disk smaller than 10
+/// GiB, half of the disk is reserved instead.
 const DISK_KEPT_MB: u64 = 5 * 1_024;
 
 /// Mesos' default range of ports for tasks.
 pub const PORTS: RangeInclusive<u64> = 31_000..=32_000;
 
-/// The resources as Mesos logs them, with `(*)` for those without a reservation.
+/// Formats the resources as Mesos logs them, with `(*)` after unreserved ones.
 pub(super) fn text(resources: &Resources) -> String {
     let each = resources.iter().map(|one| match one.kind.reservations[..] {
         [] => format!("{}(*):{}", one.kind, one.value),
@@ -132,7 +132,8 @@ fn kept(total_mb: u64, kept_mb: u64) -> u64 {
 /// the cgroup limit for all containers.
 #[must_use]
 pub fn cpus(bounds: &Bounds) -> f64 {
-    // `available_parallelism` would count the limits of the agent's own service too.
+    // Avoid `available_parallelism`, which would also apply the CPU limit of the agent's own
+    // systemd service.
     let usable = sched_getaffinity(None)
         .map(|cpus| cpus.count() as usize)
         .unwrap_or_else(|_| std::thread::available_parallelism().map_or(1, std::num::NonZero::get));

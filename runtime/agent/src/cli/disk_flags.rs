@@ -170,7 +170,8 @@ impl DiskFlags {
         }
     }
 
-    /// `None` if the file system of `work_dir` does not support rotation.
+    /// The settings for rotating task output. `None` if the file system of `work_dir` does not
+    /// support rotation.
     pub(super) fn rotation(&self, work_dir: &Path) -> Option<Rotation> {
         if !output::is_supported(work_dir) {
             tracing::warn!(

@@ -134,7 +134,8 @@ impl IsolationFlags {
                 isolation.explain_missing()
             );
         }
-        // If the agent is not root, the warning above already covers this.
+        // Warn only if the agent is root. Otherwise the warning above already explains why it runs
+        // no images.
         if geteuid().is_root()
             && let Err(why) = isolation.allows_images()
         {

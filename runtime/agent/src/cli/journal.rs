@@ -43,7 +43,8 @@ pub(super) fn open_journal(
     journal.flush();
     journal.close().map_err(failed)?;
     writes.push(snapshot);
-    // The state machine numbers its writes from 1 too, so it needs a journal that was just opened.
+    // Reopen the journal. The state machine numbers its writes from 1, so it needs a journal that
+    // has had no writes since it was opened.
     Ok((open()?.0, writes))
 }
 
@@ -66,8 +67,8 @@ fn records(work_dir: &WorkDir, found: &WalContents) -> Result<Vec<Write>, Failur
         let write = version_1::agent_write(payload).map_err(|error| {
             let record = format!("record {index} in {}", directory.display());
             Failure::run(match error {
-                // A newer build can still read the records and continue the tasks, so do not
-                // suggest to remove them. The error says which build wrote them.
+                // A newer build can still read these records and resume the tasks, so do not
+                // suggest removing them. The error says which build wrote them.
                 DecodeError::Newer { .. } => format!("{record}: {error}"),
                 _ => format!("{record}: {error}; {remedy}"),
             })

@@ -7,20 +7,21 @@ use Rule::{Ignored, Only, Refused, Switch};
 use clap::builder::BoolishValueParser;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, Error, FromArgMatches};
 
-/// What happens when a flag is given.
+/// How the agent treats one of these flags.
 #[derive(Clone, Copy, Debug)]
 enum Rule {
     /// Any value is accepted.
     Ignored,
     /// True and false are accepted.
     Switch,
-    /// This value is accepted, and the other one is refused.
+    /// A boolean flag for which only this value is accepted.
     Only(bool),
     /// Any value is refused.
     Refused,
 }
 
-/// The rules, with the names of their flags and what the agent does instead.
+/// Each entry has a rule, the names of the flags that it applies to, and a description of what the
+/// agent does instead.
 const RULES: &[(Rule, &str, &str)] = &[
     (
         Ignored,
@@ -169,7 +170,7 @@ const BUILT_IN: &str = "cgroups/all cgroups/cpu cgroups/devices cgroups/mem cgro
     network/cni posix/cpu posix/disk posix/mem posix/rlimits volume/host_path volume/sandbox_path \
     volume/secret";
 
-/// Mesos' other isolators.
+/// The Mesos isolators that the agent does not implement.
 const ABSENT: &str = "appc/runtime cgroups/blkio cgroups/cpuset cgroups/hugetlb cgroups/io \
     cgroups/net_cls cgroups/net_prio cgroups/perf_event disk/xfs docker/volume filesystem/shared \
     network/port_mapping network/ports volume/csi volume/image";
@@ -178,7 +179,8 @@ const ABSENT: &str = "appc/runtime cgroups/blkio cgroups/cpuset cgroups/hugetlb 
 /// secret.
 #[derive(Clone, Debug)]
 pub(crate) struct MesosFlags {
-    /// The name, whether it is accepted, and what the agent does instead.
+    /// For each flag: its name, whether it is accepted, and a description of what the agent does
+    /// instead.
     given: Vec<(&'static str, bool, &'static str)>,
     isolation: String,
 }

@@ -206,7 +206,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     process::block_on(2, serve::serve(flags, info))
 }
 
-/// What keeps an agent's files and its executors' identities private from tasks.
+/// The settings that protect the agent's files and its executors' identities from tasks.
 struct Privacy {
     /// The paths that are hidden from containers.
     hidden: Vec<PathBuf>,
@@ -407,8 +407,8 @@ impl Flags {
     /// Starts the background tasks that monitor containers.
     fn watch(&self, containers: &Containers, node: &Handle<AgentNode>) {
         tokio::spawn(containers.clone().remove_docker_orphans());
-        // Executors that lose their agent exit within this time. The watchdog kills any that do
-        // not.
+        // Executors that lose their connection to the agent exit within this time. The watchdog
+        // kills any that do not.
         let timeout = self.recovery_timeout + self.config().executor_shutdown_grace;
         tokio::spawn(watchdog::supervise(
             containers.clone(),

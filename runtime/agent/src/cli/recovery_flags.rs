@@ -7,8 +7,8 @@ use tepui_core::model::AgentInfo;
 use tepui_core::resources::Resources;
 use tepui_node::driver::Handle;
 
-/// How many times, and at what interval, to check whether the agent has registered. Without a
-/// leader, its tasks are killed after half a minute.
+/// How many times, and at what interval, `--recover=cleanup` checks whether the agent has
+/// registered. If it finds no leader within half a minute, it kills the tasks anyway.
 const REGISTRATION_TRIES: usize = 300;
 const REGISTRATION_PAUSE: Duration = Duration::from_millis(100);
 
@@ -61,8 +61,9 @@ impl RecoveryFlags {
         })
     }
 
-    /// The `AgentInfo` to start with. Cleanup must use the previous process's info to kill its
-    /// tasks. `None` if there is nothing to clean up.
+    /// The `AgentInfo` to start with. With `--recover=cleanup`, this is the previous process's
+    /// info, which the agent needs in order to kill that process's tasks. `None` if there is
+    /// nothing to clean up.
     pub(super) fn describe(&self, info: AgentInfo, writes: &[Write]) -> Option<AgentInfo> {
         if self.recover == Recover::Reconnect {
             return Some(info);
@@ -97,7 +98,8 @@ impl RecoveryFlags {
         writes
     }
 
-    /// The resources with which the agent starts; `None` if they are the previous ones.
+    /// The resources with which the agent starts. `None` if it keeps the resources of its previous
+    /// process.
     pub(super) fn resources<'a>(&self, info: &'a AgentInfo) -> Option<&'a Resources> {
         (self.recover == Recover::Reconnect).then_some(&info.resources)
     }

@@ -101,7 +101,8 @@ pub(super) async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Fa
     finish(flags, &containers, ended).await
 }
 
-/// Replays the journal into the components that track it in addition to the state machine.
+/// Replays the journal into the history and the volume directories, which follow it alongside the
+/// state machine. Also starts monitoring the volume directories.
 fn replay(containers: &Containers, writes: &[Write]) -> io::Result<SharedHistory> {
     let settings = containers.settings();
     *settings.history.lock() = AgentHistory::replay(writes);
@@ -138,7 +139,8 @@ impl Flags {
         }
     }
 
-    /// `released` receives the sandboxes of exited containers.
+    /// Creates the agent's container manager. `released` receives the sandboxes of exited
+    /// containers.
     fn open_containers(
         &self,
         work_dir: &WorkDir,
@@ -174,7 +176,8 @@ impl Flags {
         let root = work_dir.root();
         let mut hidden = vec![
             root.to_owned(),
-            // An administrator may have replaced these by links to other disks.
+            // List the sandbox and volume directories separately, because an administrator may have
+            // replaced them with symlinks to other disks.
             work_dir.sandboxes(),
             root.join("volumes"),
             run_dir.root().to_owned(),
@@ -200,7 +203,8 @@ impl Flags {
     }
 }
 
-#[allow(clippy::needless_pass_by_value)] // `map_err` passes the error by value.
+// Takes the error by value, so that it can be passed to `map_err`.
+#[allow(clippy::needless_pass_by_value)]
 fn failed(error: io::Error) -> Failure {
     Failure::run(format!("cannot start: {error}"))
 }

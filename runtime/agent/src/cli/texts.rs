@@ -1,4 +1,4 @@
-//! An agent's flags, in the format in which Mesos' agents show them to tools.
+//! Formats an agent's flags as Mesos agents report them to tools.
 
 use super::Flags;
 use crate::container::isolation::Isolator;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use tepui_mesos::reflect::{Read, Reflect};
 use tepui_mesos::v1;
 
-/// Something that an agent can do for its containers, if its host and its flags allow it.
+/// A container feature that an agent supports only if its host and its flags allow it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Ability {
     /// A private mount namespace, required for volumes and file secrets.
@@ -79,7 +79,7 @@ const ISOLATORS: [Isolator; 13] = [
             appc.then(|| String::from("this agent runs images of type DOCKER only"))
         },
     },
-    // The details of volumes are checked when they are mounted.
+    // Volumes. Their details are checked later, when they are mounted.
     Isolator {
         fields: &[
             "container.volumes.mode",
@@ -216,11 +216,11 @@ fn treatment(path: &str) -> Option<Treatment> {
     missing.map(|(_, why)| Treatment::Missing(why))
 }
 
-/// Checks that an agent that lacks some abilities supports everything that a container's
-/// description asks for.
+/// Checks that the agent supports everything that a container's description asks for, given the
+/// abilities that the agent lacks.
 ///
 /// # Errors
-/// The error lists the first field that is not supported, and why.
+/// The error names the first unsupported field, and says why it is unsupported.
 pub(crate) fn check(
     missing: &Missing,
     container: Option<&v1::ContainerInfo>,
@@ -282,8 +282,8 @@ mod tests {
     use tepui_mesos::json;
     use tepui_mesos::reflect::Kind;
 
-    /// Visits every field that a message of this type can have, except those within a field that
-    /// the agent serves, ignores or rejects as a whole.
+    /// Visits every field that a message of this type can have. Does not descend into a field that
+    /// the agent implements, ignores or rejects as a whole.
     fn walk(path: &str, message: &mut dyn Reflect, seen: &mut BTreeSet<String>) {
         for info in message.fields() {
             let path = format!("{path}.{}", info.name);
@@ -314,7 +314,8 @@ mod tests {
         }
     }
 
-    /// The error that an agent without these abilities returns for a description.
+    /// The error that an agent returns for the description `text` if it lacks the `missing`
+    /// abilities.
     fn refused(missing: &[Ability], text: &str) -> String {
         let container: v1::ContainerInfo = json::decode(text.as_bytes()).unwrap();
         let missing = missing

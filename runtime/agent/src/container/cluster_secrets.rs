@@ -1,6 +1,6 @@
-//! Fetches the values of the secrets that the masters store, just before a container starts.
+//! Fetches the values of secrets from the masters, just before a container starts.
 //!
-//! They are only put into the decoded description, which is not stored.
+//! The values are inserted only into the decoded task description in memory, which is never stored.
 
 use super::kind::{self, Kind};
 use super::launch::Containers;
@@ -16,7 +16,7 @@ use tepui_mesos::v1::{self, secret};
 use tepui_security::secrets::{FETCH, Fetch, Values};
 use tokio::time::Instant;
 
-/// For how long a container waits for a leader.
+/// How long a starting container waits for a leading master to provide its secrets.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(250);
 
@@ -35,7 +35,7 @@ impl Containers {
     /// The description of a task that is about to start, with the values of its secrets.
     ///
     /// # Errors
-    /// If it is invalid, or the leader does not send the values.
+    /// If the description is invalid, or the leader does not send the values.
     pub(crate) async fn with_secrets(
         &self,
         launch: &ContainerLaunch,
@@ -50,10 +50,11 @@ impl Containers {
         Ok(described)
     }
 
-    /// The description of a task that a previous agent has started. Only its checks need secrets.
+    /// The description of a task that a previous agent started. Secrets are resolved only for the
+    /// task's checks, because the task itself is already running.
     ///
     /// # Errors
-    /// If it is invalid.
+    /// If the description is invalid.
     pub(crate) async fn with_secrets_of_checks(
         &self,
         launch: &ContainerLaunch,
@@ -69,8 +70,8 @@ impl Containers {
             if let Err(why) = self.resolve(launch, task_id, command, stop).await {
                 tracing::warn!(task_id = %task.task_id, "a check runs without its secrets: {why}");
             }
-            // The task must keep running. Its check inherits the task's variables with the same
-            // names.
+            // Drop the variables whose secrets could not be resolved, instead of failing the
+            // running task. The check then inherits the task's variables with the same names.
             if let Some(environment) = &mut command.environment {
                 (environment.variables).retain_mut(|one| names(&mut one.secret).is_empty());
             }
@@ -78,7 +79,7 @@ impl Containers {
         Ok(described)
     }
 
-    /// What an executor needs, with the values of its secrets.
+    /// The [`Kind`] of an executor's container, with the values of its secrets filled in.
     pub(super) async fn kind_with_secrets(
         &self,
         launch: &ContainerLaunch,
@@ -139,7 +140,8 @@ impl Containers {
         let body = serde_json::to_vec(wanted).expect("the request serializes to JSON");
         let end = Instant::now() + TIMEOUT;
         loop {
-            // The agent itself looks for the next leader.
+            // Ask the master that the agent currently uses. If the leader changes, the agent's own
+            // detection finds the new one.
             let answer = match self.settings().masters.called() {
                 Some(master) => cluster::post(&master, FETCH, &body)
                     .await

@@ -72,7 +72,7 @@ impl Containers {
         };
         if common.has_root {
             isolation.confine_image(&mut spec);
-            // The container has its device files already.
+            // The container that the program joins already has its device files.
             spec.devices.clear();
             let first = file.tree("").first_process();
             isolation.follow_root(&mut spec, first.ok_or("the container has ended")?.pid);

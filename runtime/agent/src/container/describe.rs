@@ -22,8 +22,9 @@ use tepui_isolation::spec::{
 };
 use tepui_mesos::v1::tty_info::WindowSize;
 
-/// The sandbox as seen by the helper, whose working directory it is. No absolute path is safe,
-/// because tasks can replace the parent directories of a nested container's sandbox.
+/// The path by which the helper process refers to the sandbox, which is its working directory. No
+/// absolute path is safe, because tasks can replace the parent directories of a nested container's
+/// sandbox.
 pub(super) const OWN_SANDBOX: &str = ".";
 
 /// The host's network configuration files, for containers that use the host's network.
@@ -262,7 +263,9 @@ impl Containers {
             let target = match (has_root, volume.path.starts_with('/')) {
                 (true, true) => PathBuf::from(volume.path),
                 (true, false) => settings.sandbox_directory.join(volume.path),
-                // Keep the container from writing through the link.
+                // A container without an image reaches the volume through a symlink in its sandbox.
+                // Mount a read-only volume over its own directory, so that the container cannot
+                // write through that symlink.
                 (false, _) if volume.read_only => volume.directory.clone(),
                 (false, _) => continue,
             };
@@ -333,8 +336,8 @@ impl Containers {
             if let Some(root) = &parts.root {
                 add_file(spec, root, path, text.as_bytes())?;
             } else if is_on_host(path) {
-                // A file that is missing on the host cannot be mounted over, and the agent does not
-                // create it.
+                // A container without an image needs the file to exist on the host as a mount
+                // point, and the agent does not create it.
                 let target = path.into();
                 spec.mounts.push(Mount::Text { target, text });
             }
@@ -345,7 +348,7 @@ impl Containers {
     }
 }
 
-/// Whether the program of an image must be process 1, and can be.
+/// Whether the image's program must run as process 1, and the spec allows it to.
 fn is_process_1(spec: &ContainerSpec) -> bool {
     let Program {
         path,
@@ -363,7 +366,7 @@ fn is_process_1(spec: &ContainerSpec) -> bool {
         && tepui_docker::is_process_1(&command, variables)
 }
 
-/// Mounts a file of the container's own at `path` in its image.
+/// Mounts a private, per-container file at `path` in the container's image.
 fn add_file(
     spec: &mut ContainerSpec,
     root: &RootFs,

@@ -8,9 +8,10 @@ use tepui_isolation::cgroup::{self, Device};
 /// The operator's list of devices.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AllowedDevices {
-    /// What containers may do with each.
+    /// The access rule for each device.
     pub devices: Vec<Device>,
-    /// The files of these devices, which images lack.
+    /// The paths of the device files. They are added to containers with an image, which would
+    /// otherwise lack them.
     pub files: Vec<PathBuf>,
 }
 

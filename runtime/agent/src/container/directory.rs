@@ -20,10 +20,10 @@ pub fn open_directory(around: impl AsFd, name: impl Arg) -> Result<OwnedFd, Errn
     openat(around, name, flags, Mode::empty())
 }
 
-/// Opens a directory to reach what is in it. Needs no permission to list it.
+/// Opens a directory only to access its entries by name, which requires no read permission.
 ///
 /// # Errors
-/// When it is missing, or a link.
+/// If it is missing, or is a symlink.
 pub fn enter_directory(around: impl AsFd, name: impl Arg) -> Result<OwnedFd, Errno> {
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     openat(around, name, flags, Mode::empty())

@@ -43,7 +43,8 @@ use tepui_mesos::v1::{self, container_info, volume};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
-/// How often and how long a restarted agent tries to reach the engine for each container.
+/// How many times, and at what interval, a restarted agent tries to reach the engine for each
+/// container.
 const RESUME_TRIES: u32 = 60;
 const RESUME_PAUSE: Duration = Duration::from_secs(1);
 
@@ -69,9 +70,10 @@ pub struct Docker {
     /// The containers that this agent has asked the engine to create. A container may exist even if
     /// the request failed.
     requested: Mutex<BTreeSet<String>>,
-    /// The removals that are in progress, and some that have ended.
+    /// The tokio tasks that remove containers. Finished ones stay in the set until they are
+    /// collected.
     removals: Mutex<JoinSet<()>>,
-    /// Requests a search for containers that belong to no task.
+    /// Triggers a search for orphaned containers, which belong to no task.
     search: Notify,
 }
 
@@ -81,8 +83,8 @@ pub(super) fn is_asked(info: Option<&v1::ContainerInfo>) -> bool {
 }
 
 impl Docker {
-    /// Prepares to use the engine at `socket`, which need not run yet. `owner` distinguishes this
-    /// agent from others of the host. Call this within a runtime.
+    /// Creates a client for the engine at `socket`, which does not have to be running yet. `owner`
+    /// distinguishes this agent from other agents on the host. Call this inside a tokio runtime.
     #[must_use]
     pub fn connect(
         socket: &Path,
@@ -117,7 +119,8 @@ impl Docker {
             .map_err(|error| format!("{socket}: {error}"))
     }
 
-    /// Whether the container has a record, so that it may have been started.
+    /// Whether the container's output record exists, which means that the container may have been
+    /// started.
     fn may_have_started(&self, id: &str) -> bool {
         self.records.join(id).exists()
     }
@@ -139,7 +142,8 @@ impl Containers {
     /// If the description requires a feature that only the engine has.
     pub(super) fn without_engine(&self, id: &str, kind: &Kind) -> Result<Option<Kind>, String> {
         let docker = self.settings().docker.as_ref();
-        // A container keeps running while the engine is down, and the task must not run twice.
+        // Do not fall back if the engine may already have started the container. A container keeps
+        // running while the engine is down, and the task must not run twice.
         if docker.is_some_and(|docker| docker.may_have_started(id)) {
             return Ok(None);
         }
@@ -182,8 +186,9 @@ impl Containers {
         docker.requested.lock().insert(id.to_owned());
         let start = async {
             if is_resumed {
-                // The container may be running, so neither the registry nor an engine that is
-                // still starting may fail the task. The previous agent has pulled the image.
+                // A previous agent has pulled the image, and the container may be running. So skip
+                // the pull and wait for the engine: neither a registry error nor an engine that is
+                // still starting may fail the task.
                 let mut health = docker.engine.health();
                 let is_back = async { health.wait_for(Result::is_ok).await.is_ok() };
                 let _ = tokio::time::timeout(RESUME_PAUSE * RESUME_TRIES, is_back).await;
@@ -284,7 +289,8 @@ impl Containers {
         Ok((request, prepared.sandbox, limits))
     }
 
-    /// Stores a container that runs, so that a restarted agent and the watchdog find it.
+    /// Writes the PID file of a running container, so that a restarted agent and the watchdog can
+    /// find the container.
     fn enter_docker(
         &self,
         docker: &Arc<Docker>,
@@ -350,8 +356,8 @@ impl Containers {
             let sandbox = docker.sandbox(id, &file.fields.sandbox);
             match docker.engine.resume(id, sandbox).await {
                 Ok(running) => break running,
-                // The engine may also be starting. Its containers can keep running while it is
-                // down.
+                // Retry, because the engine may be restarting too. Its containers can keep running
+                // while it is down.
                 Err(error)
                     if is_temporary(&error)
                         && (tries < RESUME_TRIES || file.process().is_some()) =>
@@ -370,7 +376,8 @@ impl Containers {
 /// Redirects volumes that refer to a persistent volume by its sandbox path to the volume's real
 /// directory. The engine would otherwise mount the empty mount point in the sandbox.
 fn lead_into(found: &volumes::VolumeMount<'_>, info: &mut v1::ContainerInfo) {
-    // With a driver, a relative path is the name of one of its volumes.
+    // If the task specifies a volume driver, a relative path is the name of one of that driver's
+    // volumes, not a path in the sandbox.
     let has_driver = (info.docker.iter()).any(|docker| docker.volume_driver.is_some());
     for volume in &mut info.volumes {
         let own = volume

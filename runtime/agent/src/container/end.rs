@@ -18,9 +18,9 @@ use tokio::sync::oneshot;
 const KILL_LOOKS: usize = 50;
 const KILL_PAUSE: Duration = Duration::from_millis(2);
 
-/// How long a container runs before the agent watches its memory events. Setting up the watch costs
-/// more than many short programs do. The limit applies from the start, and an earlier OOM kill is
-/// still detected.
+/// How long a container runs before the agent starts watching its memory events. Setting up the
+/// watch costs more than running a short program often does. The memory limit applies from the
+/// start, and an OOM kill before the watch is still detected.
 const WATCH_DELAY: Duration = Duration::from_millis(100);
 
 /// How the agent waits for a container's first process.
@@ -85,8 +85,8 @@ impl Containers {
             tree.is_populated()
                 .unwrap_or_else(|| self.reaper().has_orphans())
         };
-        // If the child was reaped and this process has adopted no orphans, no processes can be
-        // left.
+        // Kill any remaining processes. The search can be skipped if the first process was a child
+        // of this agent and the agent has adopted no orphans, because then none can be left.
         if !is_child || left() {
             kill(tree.clone()).await;
         }
@@ -151,8 +151,8 @@ async fn exit(watched: Watched) -> Option<ExitStatus> {
     }
 }
 
-/// Resolves when the OOM killer has killed one of a container's processes. Never resolves if the
-/// kernel kills the whole container.
+/// Resolves when the OOM killer has killed one of a container's processes. Never resolves on cgroup
+/// v2, where the kernel kills the whole container itself.
 async fn out_of_memory(groups: &[&Group]) {
     let watches = groups
         .iter()

@@ -10,7 +10,7 @@ use tepui_mesos::duration;
 /// The environment variable that marks every process of a container with the container's id.
 pub(super) const MARK: &str = "TEPUI_CONTAINER_ID";
 
-/// The mark of a container, `NAME=value` in the environment of its processes.
+/// The marker of a container: a `NAME=value` entry in the environment of all its processes.
 #[must_use]
 pub(super) fn mark(id: &str) -> String {
     format!("{MARK}={id}")
@@ -19,8 +19,8 @@ pub(super) fn mark(id: &str) -> String {
 /// The default search path for programs, as in Mesos.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// The environment in which every executor and task starts: `PATH`, the address to bind to if the
-/// agent has one in its environment, and the operator's variables in `given`, which take
+/// The base environment of every executor and task. It contains `PATH`, the bind address if the
+/// agent's own environment sets one, and the operator's variables in `given`, which take
 /// precedence.
 #[must_use]
 pub fn of_all(given: &BTreeMap<String, String>) -> Vec<(String, String)> {
@@ -80,7 +80,8 @@ pub(super) fn of_executor(
     variables
 }
 
-/// The variable with the token of a custom executor. `None` in an insecure cluster.
+/// The environment variable that holds a custom executor's authentication token. `None` in an
+/// insecure cluster.
 pub(super) fn token_of(
     launch: &ContainerLaunch,
     settings: &Settings,

@@ -1,4 +1,4 @@
-//! Allocates GPUs to containers. Each belongs to one container until that has ended.
+//! Allocates GPUs to containers. A GPU belongs to one container until that container has exited.
 
 mod driver;
 

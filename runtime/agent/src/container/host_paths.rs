@@ -69,7 +69,8 @@ pub(super) fn allow(rules: &[HostPath], path: &str, is_written: bool) -> Result<
     }
     let around = rules.iter().filter(|rule| wanted.starts_with(&rule.path));
     let depth = |rule: &&HostPath| rule.path.components().count();
-    // Tasks can replace any directory inside a writable one, even if another rule lists it.
+    // Trust the path only up to the outermost writable rule. Tasks can replace any directory inside
+    // a writable one, even a directory that another rule lists.
     let writable = around
         .clone()
         .filter(|rule| !rule.read_only)
@@ -81,7 +82,8 @@ pub(super) fn allow(rules: &[HostPath], path: &str, is_written: bool) -> Result<
     })?;
     let start = writable.unwrap_or(rule);
     let rest = wanted.strip_prefix(&start.path).unwrap_or(wanted);
-    // The directory may contain a subdirectory that is read-only for tasks.
+    // Also refuse a writable mount if the path contains a directory that another rule allows only
+    // read-only.
     let mut within = rules.iter().filter(|rule| rule.path.starts_with(wanted));
     if is_written && (rule.read_only || within.any(|rule| rule.read_only)) {
         return Err(format!(

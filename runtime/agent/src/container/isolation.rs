@@ -116,7 +116,8 @@ pub struct Options {
     /// Whether the agent may set the host-wide cgroup option `favordynmods`, to start containers
     /// faster.
     pub favordynmods: bool,
-    /// The absolute paths that tasks must not reach, once the agent has an identity.
+    /// The absolute paths to hide from tasks. They are hidden only once the agent has joined a
+    /// secure cluster.
     pub hidden: Vec<PathBuf>,
 }
 
@@ -132,7 +133,7 @@ pub struct Isolation {
     /// A shorter equivalent of `seccomp` for programs without capabilities.
     plain_seccomp: Option<Seccomp>,
     options: Options,
-    /// The isolators that are off, each with the reason.
+    /// The isolators that are disabled or unsupported, each with the reason.
     missing: BTreeMap<Isolator, String>,
 }
 
@@ -180,7 +181,7 @@ impl Isolation {
         !self.missing.contains_key(&isolator)
     }
 
-    /// The isolators that are off, each with the reason.
+    /// The isolators that are disabled or unsupported, each with the reason.
     #[must_use]
     pub fn missing(&self) -> &BTreeMap<Isolator, String> {
         &self.missing
@@ -207,16 +208,16 @@ impl Isolation {
             .iter()
             .filter(|(isolator, _, _)| self.has(*isolator));
         let names = on.map(|(_, _, of_mesos)| *of_mesos);
-        // Mesos lacks some of them.
+        // Isolators that Mesos does not have are listed with an empty name, so skip them.
         let names: Vec<&str> = names.filter(|name| !name.is_empty()).collect();
         match names.is_empty() {
-            // What Mesos calls an agent that only starts processes.
+            // Mesos uses these names for an agent that runs plain processes without isolation.
             true => String::from("posix/cpu,posix/mem"),
             false => names.join(","),
         }
     }
 
-    /// What the host allows.
+    /// The isolation features that the host supports.
     #[must_use]
     pub fn support(&self) -> &Support {
         &self.support
@@ -230,7 +231,7 @@ impl Isolation {
         }
     }
 
-    /// Whether tasks may harm the host, because they may be root.
+    /// Whether the operator allows tasks to run as root, and so trusts them not to harm the host.
     pub(super) fn trusts_tasks(&self) -> bool {
         self.options.root_tasks
     }
@@ -253,7 +254,7 @@ impl Isolation {
         }
     }
 
-    /// The files of devices that images lack.
+    /// The device files to add to containers with an image.
     pub(super) fn device_files(&self) -> &[PathBuf] {
         &self.options.devices.files
     }
@@ -417,7 +418,8 @@ pub(crate) fn probe(images: ImagePlaces) -> Support {
     host_support(images, IDS)
 }
 
-/// Lets the watchdog `pid` outlive the agent's service.
+/// Moves the watchdog `pid` out of the agent's systemd service, so that it survives when the
+/// service stops.
 pub(super) fn leave_service(pid: u32) {
     // The agent already warns at startup if no process can leave its service's cgroup.
     if let Err(error) = tepui_isolation::cgroup::leave_service(pid) {
@@ -436,7 +438,7 @@ fn speed_up(groups: &Groups) {
     }
 }
 
-/// Why the host lacks isolators.
+/// The isolators that the host does not support, each with the reason.
 fn why_missing(groups: &Groups, support: &Support) -> BTreeMap<Isolator, String> {
     let controllers = [
         (Isolator::Memory, Controller::Memory),
@@ -459,7 +461,8 @@ fn why_missing(groups: &Groups, support: &Support) -> BTreeMap<Isolator, String>
     let parts = parts
         .into_iter()
         .filter_map(|(isolator, part)| Some((isolator, support.of(part).err()?.to_string())));
-    // A host that runs no images loses nothing without this isolator.
+    // Report missing user namespaces only if the host can mount images. This isolator applies only
+    // to images.
     let id_maps = support
         .of(Part::Overlay)
         .ok()

@@ -18,9 +18,9 @@ use tepui_mesos::v1::{self, command_info::Uri, executor_info::Type};
 pub(super) enum Program {
     /// The built-in executor for one command task.
     Command,
-    /// The built-in task group executor of tasks.
+    /// The built-in executor for task groups.
     Groups,
-    /// The custom executor.
+    /// A custom executor, which runs this command.
     Custom(CommandInfo),
 }
 
@@ -41,7 +41,8 @@ pub fn nested_id(container_id: &ContainerId, task_id: &TaskId) -> String {
     UpdateId(bytes).to_string()
 }
 
-/// What a container needs from the description of its executor or, for a command task, of the task.
+/// The parts of an executor's description that are needed to start its container. For a command
+/// task, they come from the task's description.
 #[derive(Clone, Debug)]
 pub(super) struct Kind {
     /// The kind of executor.
@@ -63,7 +64,8 @@ pub(super) struct Kind {
 }
 
 impl Kind {
-    /// What an executor needs. A command task is described by [`Kind::of_task`] instead.
+    /// Extracts the container settings of an executor. For a command task, use [`Kind::of_task`]
+    /// instead.
     pub(super) fn of(launch: &ContainerLaunch) -> Kind {
         Kind::of_executor(launch, described_executor(launch))
     }
@@ -94,7 +96,8 @@ impl Kind {
         Kind::new(program, executor.command, container)
     }
 
-    /// What a command task, or a task of a group, needs. `task` comes from [`described`].
+    /// Extracts the container settings of a command task, or of a task in a group. `task` comes
+    /// from [`described`].
     pub(super) fn of_task(task: &v1::TaskInfo) -> Kind {
         let container = task.container.as_deref().cloned();
         Kind {
@@ -103,7 +106,8 @@ impl Kind {
         }
     }
 
-    /// The share of the task's container. `requested` may include the resources of its executor.
+    /// The resources and limits of the task's container. `requested` may include the resources of
+    /// its executor.
     pub(super) fn share(&self, requested: &Resources) -> Share {
         Share::new(requested.clone(), &self.limits)
     }
@@ -159,11 +163,12 @@ pub(super) fn described_executor(launch: &ContainerLaunch) -> Result<v1::Executo
     Ok(message)
 }
 
-/// Decodes the description of a task or an executor. It is empty if the core's model has all
-/// fields, as for the built-in executors.
+/// Decodes the original description of a task or an executor. `verbatim` is empty if the core's own
+/// types already hold every field, as for the built-in executors.
 ///
 /// # Errors
-/// If the bytes are invalid. Then nothing may run, because it could lack its image or its limits.
+/// If the bytes are invalid. The container must not start then, because it could lack its image or
+/// its limits.
 pub(crate) fn decode<M: Message>(verbatim: &[u8]) -> Result<M, String> {
     if verbatim.is_empty() {
         return Ok(M::default());

@@ -88,8 +88,8 @@ struct Shared {
 }
 
 impl Containers {
-    /// Returns a manager without containers, and the receiver for reports about those started
-    /// later.
+    /// Creates an empty container manager. Also returns the receiver for the reports about its
+    /// containers.
     #[must_use]
     pub fn new(settings: Settings, reaper: Reaper) -> (Containers, mpsc::Receiver<Report>) {
         let (reports, received) = mpsc::channel(REPORTS_MAX);
@@ -243,8 +243,8 @@ impl Containers {
 
     /// Kills all containers and returns when they are gone.
     pub async fn destroy_all(&self) {
-        /// The rounds add up to ten seconds, about a thousand times as long as one container takes
-        /// to exit.
+        /// The maximum number of polling rounds. They add up to ten seconds, about a thousand times
+        /// as long as one container takes to exit.
         const ROUNDS_MAX: usize = 2_000;
         let mut ending = BTreeSet::new();
         for _ in 0..ROUNDS_MAX {
@@ -299,7 +299,7 @@ impl Containers {
         &self.shared.nested
     }
 
-    /// The terminals of containers that no client has started.
+    /// The terminals of the containers that were not started by an API client.
     pub(super) fn terminals(&self) -> &Terminals {
         &self.shared.terminals
     }
@@ -321,7 +321,7 @@ impl Containers {
         self.shared.group_turns[sum % GROUP_TURNS].lock()
     }
 
-    /// Lock this while the limits of a running container are changed.
+    /// The lock to hold while changing the limits of a running container.
     pub(super) fn limits_turn(&self) -> MutexGuard<'_, ()> {
         self.shared.limits_turn.lock()
     }
@@ -373,7 +373,7 @@ impl Containers {
         let group = self.table().group(id);
         let sandbox = self.table().close(id);
         let run_dir = &self.settings().run_dir;
-        // More nested containers may have started since the others were killed.
+        // Kill any nested containers that have started since the first round of kills.
         for nested in self.nested().close(id) {
             if !nested.has_ended() {
                 kill(nested.tree).await;
@@ -407,7 +407,8 @@ impl Containers {
         if has_gpus || settings.roots.has(id) || self.network_of(id).is_some() {
             let containers = self.clone();
             let id = id.to_owned();
-            // This function never panics. If it did, the next agent would repeat its work.
+            // Ignore the result: `dismantle_now` does not panic, and if it did, the next agent
+            // process would repeat its work.
             let _ = tokio::task::spawn_blocking(move || containers.dismantle_now(&id)).await;
         }
     }

@@ -1,4 +1,5 @@
-//! `libmesos.so`, which frameworks on Mesos' Java binding load in their executors and tasks.
+//! Provides `libmesos.so`, which frameworks that use Mesos' Java binding load in their executors
+//! and tasks.
 
 use super::start::Order;
 use rustix::fs::lstat;
@@ -12,8 +13,9 @@ pub(super) const INSTALLED: &str = "/usr/lib/tepui/libmesos.so";
 
 const VARIABLE: &str = "MESOS_NATIVE_JAVA_LIBRARY";
 
-/// The Java binding reads this only if [`VARIABLE`] is unset. Mesos' agent also sets it for
-/// programs in other languages, which this library does not support.
+/// The older variable for the library's path. The Java binding reads it only if [`VARIABLE`] is
+/// unset. Mesos' agent also sets it for programs in other languages, which this library does not
+/// support.
 const LEGACY_VARIABLE: &str = "MESOS_NATIVE_LIBRARY";
 
 /// Where the agent looks for the library. It looks at each launch, so that a package that is
@@ -24,8 +26,8 @@ pub enum Libmesos {
     Off,
     /// At the absolute path that the operator has named.
     Named(PathBuf),
-    /// Next to the agent's binary, which has this path and owner, and then at the package's
-    /// location.
+    /// Look next to the agent's binary first, and then where the package installs the library.
+    /// Contains the binary's path and its owner.
     Near(PathBuf, u32),
 }
 
@@ -39,7 +41,8 @@ impl Libmesos {
             let binary = std::env::current_exe().unwrap_or_default();
             return Ok(match lstat(&binary) {
                 Ok(found) => Libmesos::Near(binary, found.st_uid),
-                // The binary was replaced a moment ago.
+                // The agent's binary is gone, because it was replaced a moment ago. Use the
+                // package's location.
                 Err(_) => Libmesos::Named(PathBuf::from(INSTALLED)),
             });
         };
@@ -60,12 +63,13 @@ impl Libmesos {
             Libmesos::Near(binary, owner) => {
                 let directory = binary.parent()?;
                 let near = match directory.ends_with("usr/bin") {
-                    // This is the layout of an unpacked release archive.
+                    // In an unpacked release archive, the binary is in `usr/bin` and the library in
+                    // `usr/lib/tepui`.
                     true => directory.with_file_name("lib/tepui/libmesos.so"),
                     false => directory.join("libmesos.so"),
                 };
-                // In a directory such as /tmp, any user could plant code that other users' tasks
-                // would load.
+                // Use the file only if root or the binary's owner owns it. In a directory such as
+                // /tmp, any user could otherwise plant code that other users' tasks would load.
                 let is_trusted = lstat(&near).is_ok_and(|file| [0, *owner].contains(&file.st_uid));
                 let paths = is_trusted.then_some(near).into_iter();
                 paths.chain([INSTALLED.into()]).find(|path| path.is_file())
@@ -82,7 +86,8 @@ impl Libmesos {
     ) -> Option<PathBuf> {
         // If a variable is set more than once, the last value wins.
         let (_, path) = (command.environment.iter()).rfind(|(name, _)| name == VARIABLE)?;
-        // Docker Engine refuses two mounts at one path.
+        // Skip the mount if the task has its own volume at that path. Docker Engine refuses two
+        // mounts at one path.
         let mut volumes = container.iter().flat_map(|info| &info.volumes);
         let is_taken = volumes.any(|volume| volume.container_path.as_deref() == Some(INSTALLED));
         (path == INSTALLED && !is_taken).then(|| self.find())?

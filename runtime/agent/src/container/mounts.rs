@@ -147,8 +147,8 @@ impl Place<'_> {
             return Ok(None);
         };
         let is_writable = !found.read_only && volume.mode != Some(VolumeMode::Ro);
-        // The default executor has no user, so the first task that mounts the directory becomes its
-        // owner.
+        // The built-in task group executor has no user, so its volume's directory starts out owned
+        // by root. The first task that mounts the directory writable becomes its owner.
         let is_roots =
             std::fs::metadata(&found.directory).is_ok_and(|directory| directory.uid() == 0);
         if is_roots && !found.read_only {
@@ -167,7 +167,8 @@ impl Place<'_> {
         if !found.read_only {
             create(&found.directory, &rest.to_string_lossy(), true, self.user)?;
         }
-        // Tasks write to the volume, so links in it must not lead out of it.
+        // Tasks can create symlinks in the volume, so the path must be resolved without leaving the
+        // volume.
         Ok(Some(Mount::Bind(Bind {
             source: Path::new("/").join(rest),
             within: Some(found.directory.clone()),
@@ -187,8 +188,9 @@ impl Place<'_> {
         }
     }
 
-    /// A directory of a sandbox, which is created if it is missing. The sandbox has one path for
-    /// this process and one for the helper that mounts it.
+    /// The mount for a directory in a sandbox, which is created if it is missing. `sandbox` is the
+    /// sandbox's path for this process, and `for_helper` is its path for the helper process that
+    /// performs the mount.
     fn of_sandbox(
         &self,
         sandbox: &Path,
@@ -235,7 +237,7 @@ fn missing(reference: Option<&v1::secret::Reference>) -> String {
     format!("the cluster and the agent's --secrets_dir have no secret '{name}{key}'")
 }
 
-/// Creates a file or directory in a sandbox, unless there is one.
+/// Creates a file or directory in a sandbox, unless it already exists.
 fn create(sandbox: &Path, path: &str, is_directory: bool, user: &User) -> Result<(), String> {
     let (around, name) = open_around(sandbox, path, user)?;
     let made = match is_directory {

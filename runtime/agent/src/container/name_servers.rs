@@ -21,7 +21,8 @@ pub struct NameServers {
 #[serde(deny_unknown_fields)]
 struct Entry {
     network_mode: Mode,
-    /// `None` stands for all networks without their own entry.
+    /// The network that this entry applies to. `None` means all networks that have no entry of
+    /// their own.
     network_name: Option<String>,
     dns: Dns,
 }
@@ -154,7 +155,7 @@ fn check(dns: &Dns) -> Result<(), String> {
     Ok(())
 }
 
-/// Tells the operator, once, that a container got no name server.
+/// Logs a warning, at most once, that a container got no name server.
 pub(super) fn warn_of_none() {
     static WARNED: Once = Once::new();
     WARNED.call_once(|| {

@@ -34,7 +34,7 @@ pub type Name = Vec<String>;
 pub struct LaunchRequest {
     /// The container's name.
     pub name: Name,
-    /// The sandbox of the container around the new one; `None` if the new one is standalone.
+    /// The sandbox of the parent container. `None` if the new container is standalone.
     pub around: Option<PathBuf>,
     /// What to run.
     pub command: v1::CommandInfo,
@@ -89,7 +89,8 @@ pub struct Nested {
 }
 
 impl Nested {
-    /// `containers` are those of the agent's executors. They are not part of this table.
+    /// Creates the interface for nested and standalone containers. `containers` manages the
+    /// containers of the agent's executors, which do not count as nested.
     #[must_use]
     pub fn new(containers: Containers) -> Nested {
         Nested { containers }
@@ -173,7 +174,7 @@ impl Nested {
         let own = name.clone();
         tokio::spawn(async move {
             let ended = nested.until_end(&own, started).await;
-            // An error means that no caller waits for the container's exit.
+            // Sending fails if no caller is waiting for the container's exit.
             let _ = end.send(Some(ended));
         });
         if !is_wanted {
@@ -202,12 +203,13 @@ impl Nested {
         tree.group.iter().for_each(remove);
         self.containers.dismantle(&id).await;
         if let Some(session) = &started.session {
-            // Otherwise the pipe of the container's input would stay open until the container is
-            // removed.
+            // Close the session. Otherwise the container's stdin pipe would stay open until the
+            // container is removed.
             session.end();
         }
         if !started.is_task {
-            // The files of a task's container are needed until the end of the task was reported.
+            // Delete the container's run files now only if it is not a task's. A task's files are
+            // needed until its exit has been reported.
             self.containers.settings().run_dir.forget(&id);
         }
         if name.len() == 1 {
@@ -283,7 +285,7 @@ impl Nested {
             return Err(NestedError::Running);
         }
         self.delete(&entry.sandbox)?;
-        // This also removes the containers that were nested in it: they have ended with it.
+        // This also removes the containers that were nested in it, which exited together with it.
         self.table().remove(name);
         Ok(())
     }

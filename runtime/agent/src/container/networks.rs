@@ -28,7 +28,7 @@ impl Children for AgentChildren {
         let child = self.0.spawn(command)?;
         let (end, exited) = mpsc::channel();
         tokio::spawn(async move {
-            // The caller may have given up.
+            // Sending fails if the caller has stopped waiting for the plugin.
             let _ = end.send(child.exited.await.unwrap_or(-1));
         });
         Ok(Running {
@@ -39,7 +39,8 @@ impl Children for AgentChildren {
 }
 
 /// The networks that a description requests. An entry without a name means the host's network.
-/// `resources` are the container's; API clients have none, and may use any port.
+/// `resources` are the container's resources, and limit which host ports it may map. Containers
+/// that API clients start have none, and may map any port.
 ///
 /// # Errors
 /// If the description maps a host port that is not among the container's resources.

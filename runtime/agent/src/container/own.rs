@@ -94,7 +94,7 @@ pub fn name_of(launch: &ContainerLaunch, task_id: &TaskId, in_group: bool) -> Na
     }
 }
 
-/// What a task of a group may use, if it has its own limits.
+/// The resources and limits of a task in a group, if it has its own limits.
 fn own_share(task: &TaskInfo, kind: &Kind) -> Option<Share> {
     let linux = kind.container.as_ref()?.linux_info.as_ref()?;
     let has_limits = linux.share_cgroups == Some(false);
@@ -153,7 +153,8 @@ impl Containers {
         let mut kind = Kind::of_task(described);
         kind.share(&task.resources).gpus()?;
         if !in_group {
-            // A command task's container is that of its executor.
+            // A command task shares its executor's container, so record the task's limits for that
+            // container.
             let share = kind.share(&launch.resources);
             self.table().grant(&launch.container_id, share);
         }
@@ -194,7 +195,8 @@ impl Containers {
             ..self.order(launch, task, kind, &prepared, stop)?
         };
         let Begun { child, tree, .. } = self.start(&order, self.files(&prepared)?)?;
-        // The supervisor has just started, so `store_pid` need not check that it is still the same.
+        // Store the pid directly. `store_pid` would check that the supervisor's pid has not been
+        // reused, which is unnecessary right after its start.
         let pid = first_pid(tree.root).unwrap_or(tree.root);
         self.settings().history.lock().set_pid(id, pid);
         if let Ok(Some(attached)) = self.settings().networks.recover(id.as_str()) {
@@ -446,7 +448,8 @@ impl Containers {
         self.remove_docker(id.as_str());
     }
 
-    /// The files for the output of a container that has no client.
+    /// Opens the sandbox's `stdout` and `stderr`, for a container whose output does not go to an
+    /// API client.
     pub(super) fn files(&self, prepared: &Prepared) -> Result<Streams, String> {
         let output = |name| open_output(&prepared.sandbox.join(name), &prepared.user);
         Ok(Streams::to_files(output("stdout")?, output("stderr")?))

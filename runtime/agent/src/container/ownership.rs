@@ -16,11 +16,12 @@ use tepui_core::resources::Resources;
 use tepui_node::access::objects::{Owner, Work};
 use tepui_node::http::amounts::role_of;
 
-/// The most that file systems such as ext4 store in the attributes of a file.
+/// The maximum size of the extended attribute. File systems such as ext4 store no more than this
+/// per file.
 const ATTRIBUTE_BYTES_MAX: usize = 4_096;
 
-/// The attributes of a task or executor that permission checks need. The default belongs to the
-/// whole cluster.
+/// The attributes of a task or executor that permission checks need. The default value has no
+/// specific owner, so access to it requires cluster-wide permission.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ownership {
     id: String,
@@ -141,7 +142,8 @@ impl Containers {
     }
 }
 
-/// An empty user means the agent's own user, which permission checks must treat as root.
+/// The user name for permission checks. An empty name means the agent's own user, which the checks
+/// must treat as root.
 fn named(user: &str) -> &str {
     if user.is_empty() { "root" } else { user }
 }

@@ -45,9 +45,9 @@ pub struct PidFile {
     pub pid: u32,
     /// When that process started, to detect a reused pid (MESOS-9501).
     pub start_ticks: u64,
-    /// The boot of the host in which the process started.
+    /// The host's boot id at the time when the process started.
     pub boot_id: String,
-    /// What the agent added.
+    /// The agent's own data about the container.
     #[serde(flatten)]
     pub fields: Fields,
 }
@@ -90,7 +90,8 @@ impl PidFile {
         }
     }
 
-    /// Whether the host has not booted since. Pids of an earlier boot are meaningless.
+    /// Whether the container was started since the host's last boot. Pids from an earlier boot are
+    /// meaningless.
     #[must_use]
     pub fn is_of_this_boot(&self) -> bool {
         proc_fs::boot_id().is_ok_and(|boot_id| boot_id == self.boot_id)

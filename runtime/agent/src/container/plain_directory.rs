@@ -10,14 +10,16 @@ use std::io;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-/// The directories for executors in the directory of a framework.
+/// The two subdirectories of a framework's directory that hold executors' directories.
 pub const EXECUTORS: &str = "executors";
 pub const PLAIN: &str = "sandboxes";
 
-/// The file with the executor's id, by which the link is found and removed.
+/// The file in a real directory that stores the executor's id, so that the symlink to the directory
+/// can be found and removed.
 const ID: &str = "id";
 
-/// How many characters of an id are part of the name. Each has up to four bytes.
+/// How many characters of an executor's id are used in its plain name. Each character takes up to
+/// four bytes.
 const NAME_CHARS_MAX: usize = 56;
 
 fn is_plain(c: char) -> bool {
@@ -27,7 +29,8 @@ fn is_plain(c: char) -> bool {
 /// The real directory of the executor `id`, in the directory of its framework.
 pub(super) fn of_executor(framework: &Path, id: &str) -> PathBuf {
     let usual = framework.join(EXECUTORS).join(id);
-    // Previous releases have created the usual directory for any id.
+    // Keep using `executors/<id>` if it is already a real directory. Previous releases created one
+    // there for any id.
     if id.chars().all(is_plain) || fs::symlink_metadata(&usual).is_ok_and(|found| found.is_dir()) {
         return usual;
     }
@@ -42,7 +45,8 @@ pub(super) fn of_executor(framework: &Path, id: &str) -> PathBuf {
     framework.join(PLAIN).join(format!("{start}-{hash:016x}"))
 }
 
-/// For a directory with a plain name: the directory with the link to it, and the link's target.
+/// For a real directory with a plain name, returns the directory that contains its symlink, and the
+/// symlink's target.
 fn link_of(directory: &Path) -> Option<(PathBuf, PathBuf)> {
     let around = directory
         .parent()
@@ -59,13 +63,13 @@ pub(super) fn link(directory: &Path, id: &str) -> io::Result<()> {
     fs::write(directory.join(ID), id)?;
     super::sandbox::create_passable(&executors)?;
     match symlink(target, executors.join(id)) {
-        // The executor has run before.
+        // The symlink exists from an earlier run of the executor.
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         linked => linked,
     }
 }
 
-/// Removes an empty directory above the sandboxes, and the link to it if there is one.
+/// Removes an empty parent directory of sandboxes, and the symlink to it if there is one.
 pub(super) fn remove(directory: &Path) -> io::Result<()> {
     let linked = link_of(directory).and_then(|(executors, _)| {
         let id = fs::read_to_string(directory.join(ID)).ok()?;

@@ -44,13 +44,16 @@ impl Containers {
         // The built-in task group executor has no process, so its user does not matter.
         let user = match kind.program {
             Program::Groups => User::default(),
-            // Docker Engine confines the users of its containers.
+            // Accept any user for a Docker task, because Docker Engine itself confines the users of
+            // its containers.
             _ if is_docker => match User::named(Some(&launch.user)) {
-                // Files are fetched with this user's permissions.
+                // The task's files are fetched with this user's permissions, so replace root with
+                // an unprivileged id.
                 Ok(user) if user.is_root() && !settings.isolation.trusts_tasks() => {
                     User::numbered(IDS.first)
                 }
-                // The command's user need only exist in the image.
+                // The command specifies its own user, which only has to exist in the image. Use an
+                // unprivileged id on the host.
                 Err(_) if kind.command.as_ref().is_some_and(|own| own.user.is_some()) => {
                     User::numbered(IDS.first)
                 }
@@ -67,8 +70,8 @@ impl Containers {
             .map_err(|error| format!("cannot create the sandbox: {error}"))?;
         self.store_owners(launch.container_id.as_str(), &sandbox);
         let resources = match kind.program {
-            // This sandbox contains the sandboxes of the executor's tasks, with their volumes.
-            // Tasks may have different users.
+            // This sandbox contains the sandboxes of the executor's tasks, with their volumes. The
+            // tasks may run as different users, so all users must be able to traverse it.
             Program::Groups => {
                 make_passable(&sandbox)
                     .map_err(|error| format!("cannot open the sandbox to tasks: {error}"))?;
@@ -108,7 +111,8 @@ impl Containers {
         if let Some(problem) = &kind.unreadable {
             return Err(problem.clone());
         }
-        // The other fields describe the executor's process, and this executor has none.
+        // Reject a hostname for the built-in task group executor. Like the other fields of the
+        // description, it applies to the executor's process, and this executor has none.
         let has_name = kind
             .container
             .as_ref()
@@ -127,7 +131,8 @@ impl Containers {
         claims::check(missing, info, kind.command.as_ref())
     }
 
-    /// The owner of a sandbox: the user of its program or, with an image, root of the image.
+    /// The owner of a sandbox: the user of its program or, for a container with an image, the
+    /// image's root user.
     pub(super) fn owner(&self, has_image: bool, name: Option<&str>) -> Result<User, String> {
         match has_image {
             true => Ok(User::numbered(IDS.first)),
@@ -135,8 +140,8 @@ impl Containers {
         }
     }
 
-    /// Creates the sandbox of one task of a group, in that of its executor. As in Mesos it is
-    /// `containers/<id>`, and the link `tasks/<task id>` points to it.
+    /// Creates the sandbox of one task in a group, inside its executor's sandbox. As in Mesos, it
+    /// is `containers/<id>`, and the symlink `tasks/<task id>` points to it.
     pub(super) fn make_inner(
         &self,
         launch: &ContainerLaunch,

@@ -13,7 +13,8 @@ use tepui_isolation::launch::uncover;
 use tepui_isolation::spec::{Bind, ContainerSpec, Mount};
 
 impl Containers {
-    /// Hides the host's private files from a new container. Call this before it has other mounts.
+    /// Hides the host's private files from a new container. Call this before adding any other
+    /// mounts to the spec.
     pub(super) fn hide_files(
         &self,
         spec: &mut ContainerSpec,
@@ -49,8 +50,8 @@ impl Containers {
         let points: Vec<PathBuf> = binds.iter().map(|bind| bind.target.clone()).collect();
         spec.mounts.extend(settings.isolation.covers(&points));
         spec.mounts.extend(binds.into_iter().map(Mount::Bind));
-        // The helper starts in the host's directory, from which `..` would lead to the hidden
-        // files.
+        // Enter the sandbox again by its path. The helper's inherited working directory is in the
+        // host's mounts, from which `..` would lead to the hidden files.
         spec.program.working_dir = Some(order.sandbox.to_owned());
         Ok(())
     }
@@ -73,7 +74,8 @@ impl Containers {
         let mut directories: BTreeSet<_> =
             items.filter_map(|item| directory_of(root, item)).collect();
         drop(history);
-        // The volume of another task of a group is created when that task starts.
+        // Skip directories that do not exist yet. The volume of another task in the group is
+        // created only when that task starts.
         directories.retain(|directory| directory.is_dir());
         directories
     }
@@ -88,7 +90,8 @@ impl Containers {
         if !settings.isolation.hides_files() {
             return Ok(());
         }
-        // An executor can subscribe before the agent has stored its processes.
+        // Use `found_tree`, because an executor can subscribe before its launch has returned and
+        // its processes are in the table.
         let process = self
             .found_tree(id)
             .and_then(|tree| tree.first_process())

@@ -14,8 +14,8 @@ pub(super) const IDS: IdMap = IdMap {
     count: tepui_images::ID_COUNT,
 };
 
-/// The capabilities that give a user of the host no power over others. With `NET_RAW` a task could
-/// read all traffic of the host.
+/// The capabilities that are safe for a task on the host, because they give it no power over other
+/// users. `NET_RAW` is not among them: with it, a task could read all of the host's traffic.
 const HARMLESS: [&str; 1] = ["NET_BIND_SERVICE"];
 
 impl Isolation {
@@ -37,7 +37,8 @@ impl Isolation {
             .filter_map(|(ability, part)| Some((ability, support.of(part).err()?.to_string())))
             .collect();
         if !self.has(Isolator::NoNewPrivileges) && !self.trusts_tasks() {
-            // A volume at /etc could turn a task into root through a program such as `sudo`.
+            // Volumes require `no_new_privileges`. Otherwise a task could mount its own volume at
+            // /etc, and become root through a program such as `sudo`.
             let reason = String::from("it needs no_new_privileges, see --no_isolation");
             missing.entry(Ability::Volumes).or_insert(reason);
         }
@@ -68,8 +69,8 @@ impl Isolation {
         spec.devices = self.device_files().to_vec();
     }
 
-    /// Checks that a container may have these capabilities. `of_image` are those that root has by
-    /// default, if the container has an image.
+    /// Checks that a container may have these capabilities. If the container has an image,
+    /// `of_image` holds the capabilities that its root user has by default.
     pub(super) fn allow_capabilities(
         &self,
         names: &[&str],

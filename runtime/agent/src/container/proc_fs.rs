@@ -141,7 +141,7 @@ impl Process {
             Err(rustix::io::Errno::SRCH) => return Ok(()),
             Err(error) => return Err(error.into()),
         };
-        // The pid may have been reused before it was opened.
+        // The pid may have been reused before the pidfd was opened, so compare the start time.
         if Process::read(self.pid).is_none_or(|now| now.start_ticks != self.start_ticks) {
             return Ok(());
         }

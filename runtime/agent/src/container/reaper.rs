@@ -1,5 +1,5 @@
-//! Waits for children: those that were started here, and the orphans that this process adopts
-//! because it is a "child subreaper". Otherwise process 1 would adopt a container's orphans, and
+//! Reaps the agent's children: the processes that it started, and the orphans that it adopts as a
+//! "child subreaper". If it were not a subreaper, process 1 would adopt a container's orphans, and
 //! might leave them as zombies.
 
 use parking_lot::{Mutex, MutexGuard};
@@ -74,8 +74,8 @@ impl Reaper {
         Ok(Child { pid, exited })
     }
 
-    /// Waits for a child that another process has forked for this one. `None` if it has ended and
-    /// was reaped already.
+    /// Registers a child that another process has forked with this process as its parent, so that
+    /// its exit can be awaited. `None` if the child has already exited and been reaped.
     #[must_use]
     pub fn adopt(&self, pid: u32) -> Option<Child> {
         let child = WaitId::Pid(Pid::from_raw(i32::try_from(pid).ok()?)?);

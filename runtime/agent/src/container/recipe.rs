@@ -47,7 +47,8 @@ pub(super) fn check_effect(spec: &ContainerSpec, info: &v1::ContainerInfo) -> Re
     let Some((mut names, requested)) = linux.map(capabilities).transpose()?.flatten() else {
         return Ok(());
     };
-    // On its own network, all users of an image can listen on all ports.
+    // In a container with its own network, every user can already listen on all ports, so
+    // `NET_BIND_SERVICE` is accepted there.
     let has_network = spec.namespaces.network != Namespace::Shared;
     let works =
         |name: &str| EFFECTIVE_IN_IMAGES.contains(&name) || has_network && name == LOW_PORTS;

@@ -71,8 +71,9 @@ impl Containers {
                 let pids = group.processes().into_iter();
                 return pids.map(i32::cast_unsigned).any(has_socket);
             }
-            // Any process can put a container's marker in its environment. The snapshot is built
-            // without orphan adopters, so only the session and the descendants count.
+            // Do not trust the container's environment marker, which any process can set. The
+            // snapshot is built without orphan adopters, so `members` ignores markers and returns
+            // only the container's session and its descendants.
             let mut members = snapshot.iter_mut().flat_map(|all| all.members(tree));
             members.any(|process| has_socket(process.pid))
         });

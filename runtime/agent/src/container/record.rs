@@ -1,7 +1,8 @@
-//! The version of the JSON files that an agent leaves to its watchdog and to the next agent.
+//! The format version of the JSON files that an agent writes for its watchdog and for the next
+//! agent process.
 //!
-//! Readers ignore unknown fields, and new fields have defaults. So the files of any release are
-//! read, and the version only explains a file that cannot be read.
+//! Readers ignore unknown fields, and new fields have defaults, so every release can read the files
+//! of every other. The version is used only in the error message for a file that cannot be read.
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -66,7 +67,8 @@ mod tests {
 
     #[test]
     fn the_schema_only_grows() {
-        // The text is an empty list of variables, in Base64.
+        // The tracer's sample string must decode as encrypted variables, so it is the Base64 of
+        // `[]`, an empty list.
         let mut tracer = tepui_schema::Tracer::json("W10=");
         tracer.trace::<pid_file::Fields>("container");
         tracer.trace::<tepui_isolation::network::Settings>("keeper");

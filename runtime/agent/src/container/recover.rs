@@ -11,7 +11,7 @@ use std::io;
 use std::time::Duration;
 use tepui_core::ids::ContainerId;
 
-/// How long a restarted agent waits for the end of each old container that it does not keep.
+/// How long a restarted agent waits for each old container to exit after killing it.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A container that a previous agent has started, and that may have ended since.
@@ -32,8 +32,9 @@ impl Containers {
         let mut found = BTreeMap::new();
         let files = self.settings().run_dir.all()?;
         if !files.unreadable.is_empty() {
-            // Without the file, the agent would report a running task as ended, offer its
-            // resources again, and remove its image and its network.
+            // Refuse to start if a container's file is unreadable. Otherwise the agent would report
+            // a running task as exited, offer its resources again, and remove its image and its
+            // network.
             return Err(io::Error::other(files.unreadable.join("\n")));
         }
         for (id, file) in files.found {
@@ -52,7 +53,8 @@ impl Containers {
     /// container IDs.
     fn sweep(&self, running: &BTreeMap<Name, RecoveredContainer>) {
         let ids = running.values().map(|previous| previous.id.clone());
-        // The tasks of a group use the network of their executor, which has no processes.
+        // Also keep the networks of the containers' parents. The tasks of a group use the network
+        // of their executor, which has no processes of its own.
         let names = running.keys().flatten().cloned();
         let running: BTreeSet<String> = ids.chain(names).collect();
         let settings = self.settings();
@@ -61,8 +63,8 @@ impl Containers {
         self.detach_later(|id| !running.contains(id));
     }
 
-    /// Removes the networks of containers in the background, because plugins may take minutes. A
-    /// container with the same id waits for that before it starts.
+    /// Detaches containers from their networks in the background, because plugins may take minutes.
+    /// A new container with the same id waits for the detach to finish before it starts.
     fn detach_later(&self, is_over: impl Fn(&str) -> bool) {
         let left = self.settings().networks.leftovers(is_over);
         let detach = move || {
@@ -70,7 +72,7 @@ impl Containers {
                 tracing::warn!("an ended container is still attached to networks: {error}");
             }
         };
-        // What is left after a panic is removed by the next agent.
+        // If the detach panics, the next agent process removes the remaining networks.
         drop(tokio::task::spawn_blocking(detach));
     }
 

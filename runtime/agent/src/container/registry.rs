@@ -16,15 +16,17 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 
 /// Where Docker looks for logins in its home directory, which Mesos sets to the sandbox.
 const LOGIN_FILES: [&str; 2] = [".docker/config.json", ".dockercfg"];
-/// A read limit that is larger than what [`Credentials::parse`] accepts.
+/// The most bytes to read from a login file. This exceeds what [`Credentials::parse`] accepts, so
+/// an oversized file is rejected instead of being truncated.
 const LOGIN_BYTES_MAX: u64 = 2 << 20;
 
-/// The logins that a task has fetched into its sandbox, usually as `docker.tar.gz`. If they cannot
-/// be used, the reason goes to `output`: the image may not need them.
+/// The registry logins that a task has fetched into its sandbox, usually as `docker.tar.gz`. If
+/// they cannot be used, writes the reason to `output` and returns `None`, because the image may not
+/// need a login.
 pub(super) fn fetched_logins(sandbox: &Path, mut output: &File) -> Option<Credentials> {
     LOGIN_FILES.into_iter().find_map(|name| {
         read_logins(sandbox, name).unwrap_or_else(|error| {
-            // The task can run without this line if its disk is full.
+            // Ignore errors: if the disk is full, the task can still run without this message.
             let _ = writeln!(output, "The logins in {name} are not used: {error}");
             None
         })

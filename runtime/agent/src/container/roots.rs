@@ -34,7 +34,8 @@ pub struct Roots {
     images: Result<Images, String>,
     /// One directory for each container with an image.
     directory: PathBuf,
-    /// Where these directories go when their containers have exited. It is in the same file system.
+    /// The trash directory, to which a container's directory is moved after the container has
+    /// exited. It is in the same file system.
     trash: PathBuf,
     /// Images that are never deleted.
     kept: Vec<Reference>,
@@ -130,7 +131,8 @@ impl Roots {
             let reference = self.reference_of(wanted)?;
             Ok(images.has(&reference))
         });
-        // If there are no images at all, the start fails soon.
+        // If the agent cannot run images at all, return true: the start then fails quickly, without
+        // waiting for a registry.
         wanted.cached != Some(false) && found.unwrap_or(true)
     }
 
@@ -146,7 +148,8 @@ impl Roots {
         let reference = self.reference_of(wanted)?;
         let pull = |credentials| self.pull_with(wanted, credentials, output, stop);
         if let Some(fetched) = fetched.filter(|all| all.stored(&reference).is_some()) {
-            // The task's login may have expired, while the agent's is valid.
+            // If the pull fails, retry with the agent's login: the task's login may have expired
+            // while the agent's is still valid.
             return pull(Some(fetched)).or_else(|first| pull(None).map_err(|_| first));
         }
         let docker = wanted.docker.as_ref();
@@ -290,8 +293,8 @@ impl RootFs {
         }
     }
 
-    /// Writes a file that every program of the container can read, and that its root can change.
-    /// `ids` are the container's. Returns the file's path.
+    /// Writes a file that every program in the container can read, and that the container's root
+    /// user can change. `ids` is the container's id map. Returns the file's path.
     pub(super) fn write(
         &self,
         name: &str,

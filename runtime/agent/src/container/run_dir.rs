@@ -17,7 +17,7 @@ use tepui_isolation::cgroup::Groups;
 /// The default directory for the files of all agents, if they run as root.
 const ROOT: &str = "/run/tepui";
 
-/// The link to the directory, in the agent's work directory.
+/// The path of the symlink to the run directory, relative to the agent's work directory.
 const LINK: &str = "meta/run";
 
 /// The subdirectory with the files of containers.
@@ -60,7 +60,8 @@ const UNDO_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct ContainerFiles {
     /// The PID files, each with its container's ID.
     pub found: Vec<(String, PidFile)>,
-    /// A message for each file that cannot be read. Its container may run, and is left alone.
+    /// An error message for each file that cannot be read. Such a file's container may still be
+    /// running, and is left alone.
     pub unreadable: Vec<String>,
 }
 
@@ -83,11 +84,11 @@ impl RunDir {
         self.root.join(GPUS)
     }
 
-    /// Creates and locks the directory for the agent with this work directory, which must exist.
-    /// `given` is the directory for all agents that the operator chose.
+    /// Creates and locks the run directory of the agent with this work directory, which must exist.
+    /// `given` is the parent for all agents' run directories, if the operator has chosen one.
     ///
     /// # Errors
-    /// When a directory cannot be created.
+    /// If a directory cannot be created.
     pub fn take(work_dir: &Path, given: Option<&Path>) -> io::Result<(RunDir, File)> {
         /// How often to retry if a previous agent's watchdog deletes the directory concurrently.
         const TRIES: usize = 10;
@@ -121,14 +122,16 @@ impl RunDir {
         });
         let root = match shared {
             Some(Ok(root)) => {
-                // There may be a previous link, or the directory of an agent that was not root.
+                // Remove what is at the link's path: a previous symlink, or the real run directory
+                // of an agent that was not root.
                 let _ = fs::remove_file(&link);
                 RunDir::at(link.clone()).remove();
                 symlink(&root, &link)?;
                 root
             }
             Some(Err(error)) if given.is_some() => return Err(error),
-            // Without such a directory, the files are in the work directory.
+            // There is no usable host-wide directory, so keep the run directory inside the work
+            // directory.
             _ => {
                 let _ = fs::remove_file(&link);
                 create(&link.join(CONTAINERS))?;
@@ -174,7 +177,8 @@ impl RunDir {
                 .write(true)
                 .open(&path)?;
             file.lock()?;
-            // The process that had the lock may have deleted the file.
+            // Check that the locked file is still at this path. The previous holder of the lock may
+            // have deleted it.
             let found = fs::metadata(&path);
             if found.is_ok_and(|found| found.ino() == file.metadata().map_or(0, |own| own.ino())) {
                 return Ok(file);
@@ -255,7 +259,8 @@ impl RunDir {
             self.forget(id);
             return Ok(());
         };
-        // A nested container has its group within that of another one, and ends with it.
+        // Only top-level cgroups are removed here. A nested container's cgroup is inside its
+        // parent's, and is removed with it.
         if let Some(group) = Groups::find(cgroups_root).all().get(id) {
             let ended = group.end(UNDO_TIMEOUT).and_then(|()| group.remove());
             if let Err(error) = ended {
@@ -274,11 +279,12 @@ impl RunDir {
         self.all().map(drop)
     }
 
-    /// The files of all containers of a previous agent, by the containers' ids. Removes what is
-    /// left of those that were being started, and of executors for groups that have no containers.
+    /// The PID files of all containers of a previous agent, by container id. Also cleans up the
+    /// containers that were still starting, and the task group executors that have no containers
+    /// left.
     ///
     /// # Errors
-    /// When the directory cannot be listed.
+    /// If the directory cannot be listed.
     pub fn all(&self) -> io::Result<ContainerFiles> {
         let mut files = ContainerFiles::default();
         let mut others = BTreeSet::new();
@@ -355,8 +361,8 @@ impl RunDir {
         let _ = fs::remove_file(self.pid_file(id));
     }
 
-    /// The sibling run directories of agents whose work directories are gone. Their watchdogs
-    /// normally delete them.
+    /// The run directories of other agents whose work directories have been deleted. The watchdogs
+    /// of those agents normally remove them.
     #[must_use]
     pub fn orphans(&self) -> Vec<RunDir> {
         if self.root.ends_with(LINK) {
@@ -392,7 +398,7 @@ impl RunDir {
         // Rename first, so that an agent starting now finds either the whole directory or nothing.
         let doomed = self.root.with_extension(std::process::id().to_string());
         if fs::rename(&self.root, &doomed).is_ok() {
-            // What is left are the lock and the watchdog's own files.
+            // Only the lock and the watchdog's own files are left in the directory.
             let _ = fs::remove_dir_all(doomed);
         }
     }
@@ -429,7 +435,7 @@ mod tests {
         let run_dir = RunDir::at(directory.path().to_owned());
         create(&directory.path().join(CONTAINERS)).unwrap();
         for id in ["executor", "claimed", "unclaimed"] {
-            // No cgroup is created in a directory with an invalid name.
+            // An empty `cgroups_root` is invalid, so this test touches no real cgroups.
             run_dir.announce(id, "").unwrap();
         }
         fs::write(run_dir.pid_file("half-announced"), "").unwrap();

@@ -17,12 +17,12 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use tepui_core::agent::ContainerLaunch;
 
-/// The directory with the sandboxes of inner containers: of nested ones within a sandbox, of
-/// standalone ones within the work directory.
+/// The name of the subdirectory that holds the sandboxes of nested containers (inside a sandbox) or
+/// of standalone containers (inside the work directory).
 const CONTAINERS: &str = "containers";
 
-/// How many directories of the work directory lead to the sandboxes of executors: `slaves/<agent>`,
-/// `frameworks/<id>`, `executors/<id>` and `runs`.
+/// The number of path components between the work directory and an executor's sandbox:
+/// `slaves/<agent>/frameworks/<id>/executors/<id>/runs`.
 const DIRECTORIES_TO_EXECUTORS: usize = 7;
 
 /// An agent's work directory.
@@ -96,11 +96,12 @@ impl WorkDir {
         self.root.join("meta/trash")
     }
 
-    /// Opens a directory, which may be in the sandbox of a running task. There, links are not
-    /// followed and mounts are not entered, since the task could have created one that leads out.
+    /// Opens a directory, which may be inside the sandbox of a running task. Inside a sandbox,
+    /// symlinks are not followed and mounts are not entered, because the task could have created
+    /// one that leads out of it.
     ///
     /// # Errors
-    /// When the directory is missing, or a link or a mount is on the way to it.
+    /// If the directory is missing, or its path crosses a symlink or a mount inside a sandbox.
     pub fn enter(&self, directory: &Path) -> io::Result<OwnedFd> {
         let (outside, below) = self.split(directory).ok_or(io::ErrorKind::NotFound)?;
         // Links outside of sandboxes are followed: only an administrator can have created them.
@@ -126,7 +127,7 @@ impl WorkDir {
         (name.len() > 1 || outside == self.standalone()).then_some(name)
     }
 
-    /// The outermost sandbox around a sandbox, or that sandbox itself.
+    /// The outermost sandbox that contains `sandbox`, or `sandbox` itself if it is not nested.
     pub(super) fn outermost(&self, sandbox: &Path) -> Option<PathBuf> {
         let (outside, below) = self.split(sandbox)?;
         Some(outside.join(below.components().next()?))
@@ -339,10 +340,10 @@ pub(super) fn open_existing_output(path: &Path) -> Result<File, String> {
     open_for_appending(path, None)
 }
 
-/// Creates a missing file only if there is an `owner` for it.
+/// Opens a file for appending. If the file is missing, creates it only if `owner` is set.
 fn open_for_appending(path: &Path, owner: Option<&User>) -> Result<File, String> {
-    // The path may be one of an open directory, below `/proc/self/fd`, so only its last part is
-    // useful in a message.
+    // Use only the file name in messages, because the path may start with `/proc/self/fd`, which
+    // means nothing to a user.
     let name = path.file_name().unwrap_or_default().display();
     let failed = |error: io::Error| format!("cannot open {name} in the sandbox: {error}");
     let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY;

@@ -26,7 +26,8 @@ use tepui_mesos::{protobuf, v1::executor::Event};
 /// The first bytes of an encrypted value.
 const MARK: &[u8] = b"encrypted by this agent:";
 
-/// Replaces a description that cannot be decoded. No message begins with the field number 0.
+/// The bytes that replace a description that cannot be decoded. They are never a valid protobuf
+/// message, because there is no field number 0.
 const INVALID: &[u8] = &[0];
 
 const KEY_BYTES: usize = 32;
@@ -35,15 +36,16 @@ const NONCE_BYTES: usize = 12;
 /// The largest secret in a file, in bytes.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// Set when the agent starts. Messages are decrypted in many places, and a process has one agent.
+/// The agent's vault, set at startup. It is a global because messages are decrypted in many places,
+/// and a process runs only one agent.
 static VAULT: OnceLock<Vault> = OnceLock::new();
 
-/// Encrypts and decrypts values, and finds those in files.
+/// Encrypts and decrypts secret values, and reads the secrets that are stored in files.
 #[derive(Debug)]
 struct Vault {
     key: LessSafeKey,
-    /// Derives the nonce from the value, so that equal values have equal ciphertexts. The agent can
-    /// then recognize an executor that is described again.
+    /// The key that derives a nonce from a value, so that equal values have equal ciphertexts. The
+    /// agent can then tell that a later task describes the same executor.
     nonces: hmac::Key,
     /// The directory with secrets in files.
     directory: Option<PathBuf>,
@@ -98,8 +100,8 @@ impl Vault {
         [MARK, &nonce, &sealed].concat()
     }
 
-    /// The value behind `sealed`; `None` if another key was used. Other bytes are returned as they
-    /// are.
+    /// Decrypts `sealed`. `None` if it was encrypted with another key. Bytes that are not encrypted
+    /// are returned unchanged.
     fn open(&self, sealed: &[u8]) -> Option<Vec<u8>> {
         let Some(rest) = sealed.strip_prefix(MARK) else {
             return Some(sealed.to_vec());
@@ -137,7 +139,8 @@ pub fn sealed(message: ToAgent) -> ToAgent {
 impl Vault {
     fn sealed(&self, task: Arc<TaskInfo>) -> Arc<TaskInfo> {
         let verbatim = self.rewritten::<v1::TaskInfo>(&task.verbatim, &Vault::seal_one);
-        // The executor of a group is not in the descriptions of its tasks.
+        // Encrypt the executor's secrets separately, because a task group's executor is not part of
+        // its tasks' encoded descriptions.
         let previous = task.executor.as_ref();
         let executor = previous.map(|info| self.executor(Arc::clone(info), &Vault::seal_one));
         let is_same = executor
@@ -168,7 +171,8 @@ impl Vault {
         }
     }
 
-    /// The encoded description with changed secrets; `None` if it has none.
+    /// Applies a function to each secret in an encoded description, and encodes the result. `None`
+    /// if the description has no secrets.
     fn rewritten<M: Message + Secrets>(
         &self,
         verbatim: &[u8],
@@ -193,7 +197,7 @@ impl Vault {
         }
     }
 
-    /// Decrypts a value. It is removed if another key was used.
+    /// Decrypts a secret's value in place. Removes the value if it was encrypted with another key.
     fn open_one(&self, secret: &mut Secret) {
         if let Some(value) = &mut secret.value {
             let opened = value.data.as_deref().and_then(|data| self.open(data));
@@ -204,7 +208,7 @@ impl Vault {
         }
     }
 
-    /// Replaces the name of a secret by its value, if there is a file with it.
+    /// Replaces a reference to a secret with its value, if the secrets directory has a file for it.
     fn resolve_one(&self, secret: &mut Secret) {
         let directory = self.directory.as_deref();
         let named = secret.reference.as_ref().zip(directory);
@@ -219,8 +223,8 @@ impl Vault {
     }
 }
 
-/// Decrypts the secrets in the message with which the agent registers again. A new leader compares
-/// these executors with those of later tasks.
+/// Decrypts the secrets of the executors in a reregistration message. A new leader needs the plain
+/// values, because it compares these executors with those of later tasks.
 #[must_use]
 pub fn opened(message: ToMaster) -> ToMaster {
     match (message, VAULT.get()) {
@@ -234,8 +238,8 @@ pub fn opened(message: ToMaster) -> ToMaster {
     }
 }
 
-/// Decrypts the secrets in the description of a container, and reads those in files. A secret
-/// without a value could not be decrypted.
+/// Decrypts the secrets in a container's description, and resolves references to secret files. A
+/// secret that cannot be decrypted is left without a value.
 pub fn reveal(info: &mut impl Secrets) {
     if let Some(vault) = VAULT.get() {
         info.each(&mut |secret| {
@@ -293,7 +297,7 @@ pub mod encrypted {
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Variables, D::Error> {
         let text = match serde_json::Value::deserialize(deserializer)? {
             serde_json::Value::String(text) => text,
-            // The first records of containers had a plain list.
+            // Older container records stored the variables as an unencrypted list.
             plain => return serde_json::from_value(plain).map_err(Error::custom),
         };
         let bytes = STANDARD.decode(text).map_err(Error::custom)?;

@@ -28,7 +28,8 @@ pub struct Session {
     /// Has one permit, for the client that sends input.
     input_turn: Arc<Semaphore>,
     output: Arc<Listeners>,
-    /// Whether the owner has subscribed. Until then, nothing is read from the program.
+    /// Whether the owner, the client that started the container, has subscribed to the output.
+    /// Until then, nothing is read from the program.
     joined: Arc<watch::Sender<bool>>,
     /// Whether the program has exited.
     over: Arc<watch::Sender<bool>>,
@@ -121,8 +122,9 @@ impl Session {
         tokio::spawn(write(input, input_pieces));
         let output = Arc::clone(&session.output);
         tokio::spawn(async move {
-            // Read nothing before there is a listener: that output would be lost. The wait fails if
-            // the session is dropped because its program was not started, or has ended.
+            // Do not read until there is a listener, or that output would be lost. The wait fails
+            // if the session is dropped, which happens if its program was never started or has
+            // exited.
             if first.wait_for(|joined| *joined).await.is_err() {
                 return;
             }
@@ -155,10 +157,10 @@ impl Session {
         Some(InputTurn { _permit: permit })
     }
 
-    /// Passes input on. Waits while the program does not read.
+    /// Sends input to the program. Waits while the program is not reading and the queue is full.
     ///
     /// # Errors
-    /// When the program does not read any more.
+    /// If the program has closed its input or has exited.
     pub async fn send(&self, _turn: &InputTurn, bytes: Vec<u8>) -> Result<(), InputClosed> {
         let input = self.input.lock().clone();
         let input = input.ok_or(InputClosed)?;

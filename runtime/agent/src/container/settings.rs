@@ -32,17 +32,17 @@ pub struct Settings {
     pub run_dir: RunDir,
     /// `host:port` where the agent listens for executors.
     pub endpoint: String,
-    /// Where the values of secrets are fetched.
+    /// The masters, from which the values of secrets are fetched.
     pub masters: Masters,
     /// The environment in which every executor starts.
     pub variables: Vec<(String, String)>,
-    /// The library for frameworks on Mesos' Java binding.
+    /// The library for frameworks that use Mesos' Java binding.
     pub libmesos: Libmesos,
     /// Signs the tokens of executors.
     pub executor_key: ExecutorKey,
     /// What separates containers from the host.
     pub isolation: Arc<Isolation>,
-    /// What the agent cannot do for containers.
+    /// The container features that this agent lacks.
     pub missing: Missing,
     /// Fetches the files that tasks and executors ask for.
     pub fetcher: Arc<Fetcher>,

@@ -1,4 +1,4 @@
-//! What a container may use: the resources that it requested, and its own limits beyond them.
+//! The share of a container: the resources that it requested, and any higher limits that it set.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -26,7 +26,8 @@ impl From<Resources> for Share {
 }
 
 impl Share {
-    /// A container with these entries of `limits` in its description.
+    /// The share of a container that requests `requested`, and whose description sets these
+    /// `limits`.
     #[must_use]
     pub fn new(requested: Resources, limits: &BTreeMap<String, Scalar>) -> Share {
         let limit = |name: &str| limits.get(name)?.value;
@@ -37,11 +38,12 @@ impl Share {
         }
     }
 
-    /// Whether a container with this share needs other limits than one with `granted`.
+    /// Whether a container's limits must change if its share goes from `granted` to this one.
     pub(super) fn exceeds(&self, granted: &Share) -> bool {
         let exceeds = |name: &str| self.amount(name) > granted.amount(name);
         let most = [self.cpus_max, self.megabytes_max];
-        // The disk quota of each volume is separate.
+        // Compare each disk resource on its own instead of their total, because every volume has
+        // its own quota.
         let mut disks = self.requested.iter().filter(|item| item.name() == "disk");
         let has_disks = disks.all(|item| granted.requested.contains_item(item));
         !has_disks
@@ -65,7 +67,7 @@ impl Share {
         }
     }
 
-    /// The ports of the host that it may use.
+    /// The host ports that the container may use.
     pub(super) fn ports(&self) -> Vec<RangeInclusive<u32>> {
         let items = self.requested.iter().filter(|item| item.name() == "ports");
         let ranges = items.filter_map(|item| match &item.value {
@@ -105,7 +107,7 @@ impl Share {
     }
 }
 
-/// A sum of shares, from which one can be removed again.
+/// A running sum of shares, which also supports subtracting a share.
 #[derive(Clone, Debug, Default)]
 pub struct ShareSum {
     requested: Resources,
@@ -119,7 +121,7 @@ pub struct ShareSum {
 struct LimitSum {
     limits: i64,
     infinite_limits: i64,
-    /// In thousandths, so that removing a share undoes adding it exactly.
+    /// The sum in thousandths. It is an integer, so that removing a share exactly undoes adding it.
     milli: i128,
 }
 
@@ -146,7 +148,7 @@ impl LimitSum {
 }
 
 impl ShareSum {
-    /// Adds a share. Resources whose sum is not possible are left out.
+    /// Adds a share. Resources that cannot be added to the sum are left out.
     pub fn add(&mut self, part: &Share) {
         self.count_limits(1, part);
         if let Ok(sum) = self.requested.checked_add(&part.requested.unallocated()) {

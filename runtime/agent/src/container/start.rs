@@ -29,7 +29,8 @@ use tepui_isolation::launch::{Inherited, Report, Started as Launched, Waiting};
 use tepui_isolation::network::Attached;
 use tepui_mesos::v1;
 
-/// How long the host may take to start a container. Its network file systems may hang.
+/// The timeout for starting a container. It is needed because the host's network file systems may
+/// hang.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How often a thread that starts a container checks whether it was stopped.
@@ -50,7 +51,8 @@ pub(super) struct Order<'a> {
     pub(super) outer: Outer<'a>,
     /// The container's resources. `None` if it shares its parent's limits, or has none.
     pub(super) share: Option<&'a Share>,
-    /// Resources with persistent volumes. They are linked into its sandbox already.
+    /// The resources that contain the container's persistent volumes. Those are already linked into
+    /// its sandbox.
     pub(super) volumes: Option<&'a Resources>,
     /// Whether the container keeps running for a while after its agent stops.
     pub(super) outlives_agent: bool,
@@ -141,7 +143,7 @@ impl Streams {
     }
 }
 
-/// A line in the `stderr` of a task of the type `DOCKER` that runs without the engine.
+/// The notice that is written to the `stderr` of a `DOCKER` task that runs without Docker Engine.
 const SUBSTITUTED: &str =
     "Docker Engine is not available: the agent runs this image in a container of its own";
 
@@ -159,7 +161,7 @@ impl Containers {
         let image = image_of(order.container).map(|wanted| {
             let output = open_output(&order.inside.join("stderr"), order.user)?;
             if order.as_docker {
-                // The task can run without this line if its disk is full.
+                // Ignore errors: if the disk is full, the task can still run without this message.
                 let _ = writeln!(&output, "{SUBSTITUTED}");
             }
             let logins = order
@@ -207,7 +209,8 @@ impl Containers {
 
     /// Starts a container's supervisor. The supervisor exits if the rest of the setup fails.
     fn spawn_supervisor(&self, order: &Order<'_>, streams: Streams) -> Result<Supervisor, String> {
-        // `inside` itself may be a link in `/proc`.
+        // Append `.`, because `inside` may itself be a link in `/proc`, and a link in the last
+        // component is not followed.
         let directory = enter_directory(CWD, order.inside.join("."))
             .map_err(|error| format!("cannot enter its sandbox: {error}"))?;
         // The label in the supervisor's environment shows operators which container it belongs to.
@@ -308,7 +311,7 @@ pub(super) fn wait(mut report: Report, stop: &Stop) -> Result<Launched, String> 
                 "the host did not start it within {START_TIMEOUT:?}"
             ));
         }
-        // The report is short, and complete only when it is closed.
+        // Wait only for the socket to close. The report is short, and is complete only then.
         let mut waiting = [PollFd::new(&report, PollFlags::RDHUP)];
         // A wait that is interrupted is like one that timed out.
         let _ = poll(&mut waiting, Some(&STOP_POLL));

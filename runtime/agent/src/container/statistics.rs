@@ -36,7 +36,7 @@ struct Subject {
     /// The container's resources, if it has its own limits.
     share: Option<Share>,
     group: Option<Group>,
-    /// The first processes of its trees.
+    /// The first processes of the container and of the containers nested in it.
     roots: Vec<u32>,
     /// The container's network namespace, if it has its own.
     network: Option<PathBuf>,
@@ -185,7 +185,7 @@ fn of_processes<'a>(limits: &Limits, trees: impl Iterator<Item = &'a Usage>) -> 
     }
 }
 
-/// Converts the statistics to a message of the API. Both have the same names.
+/// Converts the statistics to the API's message, which has the same field names.
 fn to_message(measured: &Measured) -> Option<v1::ResourceStatistics> {
     json::decode(&serde_json::to_vec(measured).ok()?).ok()
 }

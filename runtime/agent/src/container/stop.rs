@@ -5,7 +5,7 @@ use std::future::Future;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// Why a container was not started.
+/// The error message for a container whose start was cancelled.
 pub(super) const DESTROYED: &str = "the container was destroyed meanwhile";
 
 /// A shared flag that cancels the preparation of a container.
@@ -44,10 +44,11 @@ impl Stop {
         *self.requested.borrow()
     }
 
-    /// Blocks this thread, which must not be one of the runtime's own, until `work` is done.
+    /// Runs `work` to completion, blocking the calling thread, which must not be a tokio worker
+    /// thread.
     ///
     /// # Errors
-    /// When the container was destroyed first.
+    /// If the preparation is cancelled first, because the container was destroyed.
     pub(super) fn unless_requested<T>(&self, work: impl Future<Output = T>) -> Result<T, String> {
         // `work` may write files, which must not block the agent, so it gets its own runtime.
         let runtime = tokio::runtime::Builder::new_current_thread()

@@ -15,14 +15,15 @@ use tokio::sync::oneshot;
 /// The shortest pause between two scans, so that killed processes have time to exit.
 const REST_MIN: Duration = Duration::from_millis(2);
 
-/// The longest pause. While a fork bomb keeps the host busy a scan takes long, and only the next
-/// scan can end the bomb.
+/// The longest pause between two scans. The pause must be capped, because scans are slow while a
+/// fork bomb keeps the host busy, and only further scans can kill the bomb.
 const REST_MAX: Duration = Duration::from_millis(50);
 
 /// The pause after a scan is this many times as long as the scan, within the bounds above.
 const REST_FACTOR: u32 = 3;
 
-/// How often to log that a tree does not end. A process that hangs in the kernel may never end.
+/// How often to log that a tree still has processes. A process that hangs in the kernel may never
+/// exit.
 const COMPLAINT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A process tree that is being killed, and the callers that wait for its end.
@@ -69,7 +70,8 @@ fn sweep(queue: &mpsc::Receiver<Doomed>) {
             }
         }
         for doomed in queue.try_iter() {
-            // The tree is being ended already. Only add the new caller to those that are notified.
+            // If the tree is already being killed, only add the new caller to those that are
+            // notified.
             match waiting.iter_mut().find(|known| known.tree == doomed.tree) {
                 Some(known) => known.done.extend(doomed.done),
                 None => waiting.push(doomed),

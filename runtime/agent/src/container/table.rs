@@ -21,12 +21,12 @@ pub(super) enum Run {
     Starting(Stop),
     /// The container's first process was started.
     Running(Tree),
-    /// The container's executor is part of this process.
+    /// The container's executor is built in, and runs inside the agent's process.
     Own {
         executor: Handle<CommandExecutor>,
         /// The processes of its task, if it runs a single one. Other tasks have nested containers.
         processes: Option<Tree>,
-        /// The cgroup around the nested containers of its tasks.
+        /// The parent cgroup of its tasks' nested containers.
         group: Option<Group>,
     },
 }
@@ -54,7 +54,7 @@ impl Run {
 struct Container {
     sandbox: PathBuf,
     run: Run,
-    /// The resources that its limits allow.
+    /// The share for which the container's limits are currently set.
     granted: Share,
 }
 
@@ -128,7 +128,8 @@ impl Table {
         self.containers().get(id)?.run.tree().cloned()
     }
 
-    /// The cgroup of a container, or the one around its tasks.
+    /// The cgroup of a container. For a built-in task group executor, this is the parent cgroup of
+    /// its tasks.
     pub(super) fn group(&self, id: &ContainerId) -> Option<Group> {
         self.containers().get(id)?.run.group().cloned()
     }

@@ -63,7 +63,8 @@ impl Containers {
         let resumed = terminal_of(holder)
             .map_err(|error| error.to_string())
             .and_then(|terminal| {
-                // The file exists, so its owner does not change.
+                // The user does not matter here: it only applies to a new file, and `stdout`
+                // already exists.
                 let log = open_output(&file.fields.sandbox.join("stdout"), &User::default())?;
                 self.follow_terminal(id, terminal, log)
             });

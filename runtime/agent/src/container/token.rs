@@ -6,8 +6,8 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use ring::{hkdf, hmac};
 use serde::{Deserialize, Serialize};
 
-/// `{"alg":"HS256","typ":"JWT"}`. The agent accepts only what it has signed, so no other header is
-/// read, and a client cannot choose the algorithm.
+/// The Base64 of the JWT header `{"alg":"HS256","typ":"JWT"}`. The agent accepts only tokens that
+/// it has signed itself, so it never parses a header, and a client cannot choose the algorithm.
 pub const HEADER: &str = "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.";
 
 /// The longest token. Each of the three ids has at most 255 bytes.

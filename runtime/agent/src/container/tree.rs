@@ -24,7 +24,7 @@ const ROUND_PAUSE: Duration = Duration::from_millis(2);
 /// a subreaper: `me`, one of its own ancestors, or process 1.
 #[must_use]
 pub fn adopters(me: u32) -> Vec<u32> {
-    /// More ancestors than any process has.
+    /// A bound on the search, larger than the number of ancestors of any real process.
     const DEPTH_MAX: usize = 1_000;
     let mut found = vec![1];
     let mut next = me;
@@ -38,7 +38,8 @@ pub fn adopters(me: u32) -> Vec<u32> {
 /// What distinguishes a container's processes from others.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tree {
-    /// The container's supervisor, the leader of its session. 0 if it had ended before it was seen.
+    /// The pid of the container's supervisor, which is also the id of its session. 0 if the
+    /// supervisor exited before the agent could observe it.
     pub root: u32,
     /// The start time of the supervisor, in clock ticks since the host's boot.
     pub root_start_ticks: u64,
@@ -80,7 +81,7 @@ impl Tree {
     #[must_use]
     pub fn kill_group(&self) -> Option<usize> {
         let group = self.group.as_ref().filter(|group| group.exists())?;
-        // The first process may not have entered the group yet.
+        // Kill the first process separately, because it may not have entered the cgroup yet.
         let root = Process::read(self.root)
             .filter(|now| now.start_ticks == self.root_start_ticks && !now.zombie);
         let killed = root.is_some_and(|root| root.signal(Signal::KILL));
@@ -106,7 +107,8 @@ impl Tree {
             let root = Process::read(self.root);
             root.is_some_and(|root| root.start_ticks == self.root_start_ticks)
         };
-        // Look again afterwards: another process may have received the pid in the meantime.
+        // Verify the supervisor after the lookup, because its pid may have been reused in the
+        // meantime.
         let first = first_process(self.root)?;
         if is_same() { Some(first) } else { None }
     }
@@ -156,7 +158,8 @@ pub struct ProcessSnapshot<'a> {
     by_parent: BTreeMap<u32, Vec<usize>>,
     orphans: Vec<usize>,
     marks: &'a mut Marks,
-    /// Orphans by their mark, for each name of a variable; computed at the first use of the name.
+    /// The orphans, by the name of the marker variable and then by the marker. Each name is indexed
+    /// on first use.
     marked: BTreeMap<String, BTreeMap<Vec<u8>, Vec<usize>>>,
 }
 
@@ -225,14 +228,15 @@ impl ProcessSnapshot<'_> {
     /// Kills the tree's living processes and returns how many there were.
     pub fn kill(&mut self, tree: &Tree) -> usize {
         let members = self.members(tree);
-        // Kill whole groups first: that is faster than they can fork. Groups in the container's own
-        // session have no other members.
+        // Kill whole process groups first, because their members cannot outrun that by forking.
+        // This is safe for groups in the container's own session, which contain no other processes.
         let own = members
             .iter()
             .filter(|process| process.session == tree.root && tree.root != 0);
         let groups: BTreeMap<u32, &Process> = own.map(|process| (process.group, process)).collect();
         for (group, member) in groups {
-            // A PID is not reused while it is the ID of a process group with members.
+            // Check that a member of the group still exists. As long as it does, the kernel cannot
+            // have reused the group's ID.
             let still =
                 Process::read(member.pid).is_some_and(|now| now.start_ticks == member.start_ticks);
             let leader = i32::try_from(group).ok().and_then(Pid::from_raw);
@@ -336,7 +340,8 @@ mod tests {
         let mut children = names.map(start);
         let all = children.each_ref().map(std::process::Child::id);
         let read = all.map(|pid| Process::read(pid).unwrap());
-        // A new child first has this process's environment, then none, and then its own.
+        // Wait for the marker to appear. A new child shows this process's environment at first,
+        // then an empty one during `exec`, and only then its own.
         for (child, name) in read.iter().zip(names) {
             while child.environment().variable(name).is_none() {
                 thread::yield_now();

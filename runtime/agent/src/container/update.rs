@@ -21,7 +21,7 @@ struct RunningExecutor {
     is_custom: bool,
     /// The user of its sandbox.
     user: String,
-    /// What the executor and all its tasks that have not exited need.
+    /// The combined resources of the executor and of all its tasks that have not exited.
     needed: Share,
     /// Why the description of one of these tasks is invalid.
     invalid: Option<String>,
@@ -42,7 +42,8 @@ impl Containers {
     pub fn needs_update(&self, event: &Event) -> bool {
         let tasks = tasks_in(event);
         let has_volumes = tasks.iter().any(|task| volumes::are_in(&task.resources));
-        // A command task has no executor: its container was made for it.
+        // A command task has no `executor` field, and needs no update: its container was created
+        // for it alone.
         let executor = tasks.first().and_then(|task| task.executor.as_ref());
         let running = executor.and_then(|executor| self.running_executor(executor));
         running.is_some_and(|running| {
@@ -65,8 +66,8 @@ impl Containers {
             return Ok(());
         };
         let linked = match (running.is_custom, &running.invalid) {
-            // A custom executor would receive an empty task. A built-in executor fails only that
-            // task.
+            // A custom executor would receive the invalid task with an empty description, so fail
+            // the whole container. A built-in executor fails only that task.
             (true, Some(problem)) => Err(problem.clone()),
             (true, None) => self.link_volumes(tasks, &running),
             (false, _) => Ok(()),
@@ -154,8 +155,8 @@ impl Containers {
             let Some(needed) = needed.filter(|needed| needed.gpus() == Ok(0)) else {
                 continue;
             };
-            // Do this before the history is unlocked: the next task of the executor must find that
-            // it lacks GPUs.
+            // Record the smaller share before unlocking the history, so that the executor's next
+            // task sees that GPUs must be allocated again.
             self.table().grant(&id, needed.clone());
             drop(history);
             if let Err(error) = self.set_limits(&id, &needed) {
@@ -164,12 +165,12 @@ impl Containers {
         }
     }
 
-    /// What an executor and all its tasks need. `None` if it has ended.
+    /// The combined resources of an executor and all its tasks. `None` if the executor has exited.
     pub(super) fn needed(&self, executor: &ExecutorInfo) -> Option<Share> {
         Some(self.running_executor(executor)?.needed)
     }
 
-    /// `None` for an executor that has exited.
+    /// The current state of an executor. `None` if it has exited.
     fn running_executor(&self, executor: &ExecutorInfo) -> Option<RunningExecutor> {
         let history = self.settings().history.lock();
         let framework = history.frameworks.get(&executor.framework_id)?;
@@ -186,13 +187,13 @@ impl Containers {
     }
 }
 
-/// What an executor and all its tasks that have not exited need.
+/// The combined resources of an executor and of all its tasks that have not exited.
 fn needs(running: &ExecutorEntry) -> Share {
     running.needs().share()
 }
 
-/// Checks that an executor with an image has a task's volumes already. They were mounted when it
-/// started.
+/// Checks that a task's volumes are already mounted in an executor with an image. Such an executor
+/// gets its mounts only when it starts.
 fn are_mounted(sandbox: &Path, task: &TaskInfo) -> Result<(), String> {
     let volumes = task.resources.iter().filter_map(|item| item.kind.volume());
     for volume in volumes {

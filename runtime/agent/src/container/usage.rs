@@ -4,7 +4,8 @@ use super::proc_fs::Process;
 use std::collections::BTreeMap;
 use std::fs;
 
-/// Clock ticks per second in `/proc`. Linux defines this value, whatever the kernel's own clock is.
+/// The clock ticks per second in `/proc`. Linux fixes this value, regardless of the kernel's
+/// internal tick rate.
 const TICKS_PER_SEC: f64 = 100.0;
 
 /// What one container's living processes have used.

@@ -106,7 +106,7 @@ impl User {
         self.id() == 0
     }
 
-    /// The account for a container on the host's file system.
+    /// The user for the spec of a container without an image.
     #[must_use]
     pub fn of_program(&self) -> spec::User {
         match &self.other {
@@ -146,7 +146,9 @@ impl User {
 }
 
 impl Containers {
-    /// The name of the account that runs `command` on the host's files.
+    /// The name of the host user that runs `command` in a container without an image. This is the
+    /// command's own user, or else the framework's. If the framework's user is root and tasks may
+    /// not run as root, the command's fallback user is preferred.
     #[must_use]
     pub fn user_name<'a>(&self, command: &'a CommandInfo, of_framework: &'a str) -> &'a str {
         let is_refused = of_framework == "root" && !self.settings().isolation.trusts_tasks();

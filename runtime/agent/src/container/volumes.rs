@@ -56,8 +56,9 @@ fn id_of(directory: &Path) -> Cow<'_, str> {
     directory.file_name().unwrap_or_default().to_string_lossy()
 }
 
-/// The app for which `tepui service` reserved a volume. Another framework could set the same label,
-/// but that would only give the app's team access to that framework's own volume.
+/// The app for which `tepui service` reserved a volume, as recorded in a label of the reservation.
+/// The label is not authenticated, so another framework could set it too. That is harmless: it
+/// would only give the app's team access to that framework's own volume.
 #[must_use]
 pub fn app_of(item: &Resource) -> Option<String> {
     let mut labels = item.kind.reservations.last()?.labels.iter();
@@ -65,8 +66,8 @@ pub fn app_of(item: &Resource) -> Option<String> {
     Some(format!("/{}", key.rsplit_once('.')?.0.replace('_', "/")))
 }
 
-/// Like [`directory_of`], but fails if there is no directory, because the task cannot run without
-/// its volume.
+/// Like [`directory_of`], but fails if the volume's disk has no directory, because the task cannot
+/// run without its volume.
 fn required_directory(root: &Path, item: &Resource, volume: &Volume) -> Result<PathBuf, String> {
     directory_of(root, item).ok_or_else(|| {
         format!(
@@ -203,7 +204,8 @@ pub(crate) fn add(
         };
         let failed = |error: String| format!("volume '{}': {error}", volume.id);
         directories.provide(&directory, user)?;
-        // As in Mesos, the next user takes ownership, unless other tasks may be using the volume.
+        // As in Mesos, the user of the new task becomes the volume's owner, unless other tasks may
+        // be using the volume.
         let may_have_other_users = item.kind.shared || volume.read_only;
         if !may_have_other_users && !user.is_root() {
             user.give(&directory).map_err(failed)?;
@@ -213,7 +215,7 @@ pub(crate) fn add(
     Ok(())
 }
 
-/// Whether both paths lead to the same place in a sandbox: `data`, `./data` and `data/` do.
+/// Whether two paths refer to the same place in a sandbox, as `data`, `./data` and `data/` do.
 fn is_same_path(one: &str, other: &str) -> bool {
     let parts = |path| {
         Path::new(path)

@@ -49,7 +49,8 @@ const BINARY: &str = "/proc/self/exe";
 /// The file that identifies the active watchdog by its PID and start time.
 const PID_FILE: &str = "keeper";
 
-/// The file that tells how the networks of containers are managed.
+/// The file in the run directory with the agent's CNI settings, which the watchdog needs to detach
+/// containers.
 const NETWORKS: &str = "networks";
 
 /// How often a watchdog checks the containers that outlive their agent.
@@ -70,7 +71,7 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> io::Result<()> {
         .next()
         .and_then(|text| text.to_str()?.parse().ok());
     let timeout = Duration::from_millis(millis.ok_or(io::ErrorKind::InvalidInput)?);
-    // An agent that ended very early has not written this file, and had no containers.
+    // The file is missing if the agent exited very early, in which case it had no containers.
     let networks = record::read(Path::new(NETWORKS))
         .unwrap_or_else(|error| {
             eprintln!("{error}: ended containers stay attached to networks until an agent starts");
@@ -79,7 +80,7 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> io::Result<()> {
         .map(|settings| Networks::new(settings, Arc::new(OwnChildren)));
     let run_dir = RunDir::at(std::env::current_dir()?);
     let work_dir = run_dir.work_dir()?;
-    // Start a session, so that this process does not end with the agent's terminal.
+    // Start a new session, so that this process is not killed when the agent's terminal closes.
     let _ = setsid();
     rotate_output(run_dir.clone(), WorkDir::at(work_dir.clone()));
     let me = identity(std::process::id());
@@ -161,7 +162,7 @@ fn end_containers(
             continue;
         }
         if let Some(group) = &tree.group {
-            // An empty group that is left is removed by a later agent.
+            // Ignore errors: a later agent removes any empty cgroup that is left.
             let _ = group.remove();
         }
         let detached = networks.map_or(Ok(()), |networks| networks.detach(&id));
@@ -184,7 +185,8 @@ fn identity(pid: u32) -> String {
     format!("{pid} {start}")
 }
 
-/// The living watchdog in charge of the directory in which this process runs.
+/// The watchdog that is recorded as active in the run directory, if it is still running. The run
+/// directory is this process's working directory.
 fn in_charge() -> Option<Process> {
     named_in(Path::new(PID_FILE))
 }
@@ -201,7 +203,8 @@ pub async fn supervise(containers: Containers, timeout: Duration, node: Handle<A
     let settings = containers.settings();
     let run_dir = &settings.run_dir;
     for orphan in run_dir.orphans().into_iter().filter(RunDir::is_free) {
-        // The orphaned directory's watchdog was killed. A new one cleans up and exits immediately.
+        // This orphaned run directory still exists, so its watchdog must have been killed. Start a
+        // new watchdog, which cleans up and exits immediately.
         if let Err(error) = start(&reaper, settings, &orphan, Duration::ZERO) {
             tracing::warn!(%error, "cannot remove {}", orphan.root().display());
         }

@@ -18,7 +18,8 @@ use tepui_core::model::CommandInfo;
 use tepui_isolation::launch::first_process;
 use tepui_isolation::spec::Process;
 
-/// The variable by which the orphans of one run of a program are found.
+/// The environment variable that marks the processes of one run of a program, so that its orphans
+/// can be found.
 const MARK: &str = "TEPUI_CHECK_ID";
 
 /// The highest number of a signal. A supervisor reports a signal as the status 128 + its number.
@@ -114,7 +115,8 @@ impl Containers {
             let directory = work_dir
                 .enter(&sandbox)
                 .map_err(|error| error.to_string())?;
-            // A new file would belong to the agent's user, so the task could not write to it.
+            // Do not create a missing file. It would belong to the agent's user, so the task could
+            // not write to it.
             let mut file = open_existing_output(&path_of(&directory).join("stderr"))?;
             let written = file.write_all(line.as_bytes());
             written.map_err(|error| error.to_string())
@@ -172,7 +174,7 @@ impl Drop for KillOnDrop {
         };
         let mut adopters = adopters(std::process::id());
         adopters.extend(self.init.map(|init| init.pid));
-        // If the container's own program is process 1, it adopts them instead.
+        // If the container's own program is process 1, that program adopts the orphans instead.
         let of_container = self.init.and_then(|init| first_process(init.pid));
         adopters.extend(of_container.map(|process| process.pid));
         for root in [supervisor].into_iter().chain(program) {

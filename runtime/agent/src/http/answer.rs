@@ -18,7 +18,8 @@ pub(super) fn refused(status: StatusCode, text: impl Into<String>) -> Refusal {
     }
 }
 
-/// Unwraps the part of a call that belongs to its type, e.g. `get_metrics`.
+/// Unwraps the field of a call that its type requires, such as `get_metrics`. `name` is the field's
+/// name, for the error if it is missing.
 pub(super) fn inner<T>(part: Option<T>, name: &str) -> Result<T, Refusal> {
     part.ok_or_else(|| invalid(&format!("Expecting '{name}' to be present")))
 }

@@ -180,8 +180,8 @@ fn parent(agent: &AgentHttp, name: &[String]) -> Option<(PathBuf, String)> {
         .filter(|(_, _, e)| Some(e.container_id.as_str()) == name.first().map(String::as_str));
     let Some((framework_id, framework, executor)) = executors.next() else {
         drop(history);
-        // The name is not an executor's. It may be a standalone container, which can contain
-        // others, too.
+        // The name does not belong to an executor. It may be a standalone container, which can also
+        // have nested containers.
         return agent
             .nested
             .sandbox(name)
@@ -251,7 +251,8 @@ async fn wait(
 /// Other containers write to files.
 fn session_of(agent: &AgentHttp, name: &Name) -> Result<Session, Refusal> {
     agent.nested.session(name).map_err(|error| {
-        // As in Mesos, this is also the response if only the outermost container exists.
+        // As in Mesos, return this error whenever the outermost container exists, even if the
+        // nested one does not.
         if parent(agent, &name[..1]).is_some() {
             let text = "I/O switchboard server was disabled for this container";
             return refused(StatusCode::INTERNAL_SERVER_ERROR, text);

@@ -25,7 +25,7 @@ const LOG: &str = "/slave/log";
 pub(super) struct Excerpt {
     pub(super) piece: Piece,
     pub(super) size: u64,
-    /// How many bytes from the requested offset on are no longer kept.
+    /// How many bytes, starting at the requested offset, have been deleted by rotation.
     missed: u64,
 }
 
@@ -35,7 +35,8 @@ enum Opened {
     File(File),
 }
 
-/// Whether the client handles the gaps in rotated output, so that it needs no notices.
+/// Whether the client has set `exact`, which means that it handles gaps in rotated output itself.
+/// Otherwise deleted output is replaced by a notice.
 fn is_exact(asked: &Parameters) -> bool {
     asked.get("exact") == Some("true")
 }

@@ -132,8 +132,8 @@ fn wire_id(name: &[String]) -> Option<v1::ContainerId> {
     })
 }
 
-/// The container of an executor and, if `nested` is set, those of its tasks, if it runs task
-/// groups.
+/// The container of an executor. If `nested` is set and the executor runs task groups, also the
+/// containers of its tasks.
 fn of_executor(framework_id: &FrameworkId, executor: &ExecutorEntry, nested: bool) -> Vec<Listed> {
     let status = v1::ContainerStatus {
         executor_pid: executor.pid,

@@ -1,5 +1,5 @@
-//! What an agent serves: the v1 executor and operator APIs, Mesos' legacy endpoints such as
-//! `/state`, and files; each with and without the prefix that Mesos' agents have.
+//! The agent's HTTP endpoints: the v1 executor and operator APIs, Mesos' legacy endpoints such as
+//! `/state`, and sandbox files. Each is available with and without Mesos' path prefix `/slave(1)`.
 
 mod answer;
 mod containers;
@@ -68,7 +68,7 @@ pub struct AgentHttp {
     pub executors: Containers,
     /// All other containers: nested and standalone ones.
     pub nested: Nested,
-    /// Figures about the removal of old sandboxes.
+    /// The metrics for the deletion of old sandboxes.
     pub disk: Arc<Figures>,
     /// How long the agent took to recover its state when it started, in seconds.
     pub recovery_secs: f64,
@@ -107,7 +107,8 @@ impl AgentHistory {
 /// Mesos' prefix for an agent's endpoints.
 const PREFIX: &str = "/slave(1)";
 
-/// All that an agent serves, behind its gate. `others` are routes with their own states.
+/// The router with all of the agent's endpoints, behind the authentication `gate`. `others` are
+/// additional routes that have their own state.
 pub fn router(agent: &AgentHttp, executors: &ExecutorApi, gate: Gate, others: Routes) -> Router {
     let recognizer = Arc::new(Recognizer::new(agent, executors, gate.clone()));
     let all = routes(agent, executors).merge(others);

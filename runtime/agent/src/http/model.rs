@@ -155,7 +155,7 @@ pub fn used_by(executor: &ExecutorEntry) -> Resources {
     let mut sum = own_resources(executor);
     for task in executor.tasks.values() {
         if !task.state().is_terminal() {
-            // If the sum is not possible, leave this task out.
+            // Leave this task out if its resources cannot be added to the sum.
             sum = sum.checked_add(&task.info.resources).unwrap_or(sum);
         }
     }

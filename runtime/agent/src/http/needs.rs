@@ -48,17 +48,20 @@ pub(super) fn of_route(head: &Parts) -> Option<Need> {
 pub(super) enum CallNeed {
     /// Any authenticated caller.
     Named,
-    /// The action on the whole cluster.
+    /// Permission for this action on the whole cluster.
     Whole(Action),
     /// `get_endpoints` for this path.
     Endpoint(&'static str),
-    /// The action on some object. The handler filters, or checks the file's sandbox.
+    /// Permission for this action on at least one object. The handler then filters its response, or
+    /// checks the sandbox of the requested file.
     Partly(Action),
-    /// An action on the call's container: the first if an executor owns it, else the second.
+    /// Permission for an action on the call's container: the first action if the container belongs
+    /// to an executor, and the second if it is standalone.
     Container(Action, Action),
 }
 
-/// The match has no wildcard arm, so that every new call must be given a permission.
+/// The permission that a call of this type requires. The match has no wildcard arm, so that every
+/// new call must be given a permission.
 pub(super) const fn of_call(kind: Type) -> CallNeed {
     use Action as A;
     use CallNeed::{Container, Endpoint, Named, Partly, Whole};

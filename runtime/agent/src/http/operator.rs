@@ -31,7 +31,8 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 pub async fn serve(State(agent): State<AgentHttp>, request: Request) -> Response {
     let (head, body) = request.into_parts();
     let sender = Sender::in_head(&head);
-    // Another agent's certificate authenticates the caller, but grants no permissions.
+    // Reject a caller that has no permissions at all. Another agent's certificate, for example,
+    // authenticates the caller but grants nothing.
     if sender.caller.rights().may.is_empty()
         && sender.caller.rights().acls.is_none()
         && let Err(refused) = sender.caller.require(Action::ViewCluster, &Object::CLUSTER)

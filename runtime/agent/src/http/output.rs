@@ -15,7 +15,8 @@ fn sentence(missed: u64) -> String {
     format!("[{missed} bytes of output are no longer kept]")
 }
 
-/// A line of exactly `length` bytes that reports `missed` bytes. Blank if the text does not fit.
+/// A notice of exactly `length` bytes, which says that `missed` bytes of output were deleted. The
+/// line is blank if the text does not fit.
 fn notice(missed: u64, length: u64) -> Vec<u8> {
     let length = length as usize;
     let text = format!("\n{}", sentence(missed));
@@ -28,8 +29,9 @@ fn notice(missed: u64, length: u64) -> Vec<u8> {
     line
 }
 
-/// Reads from `offset` on. Also returns how many bytes from there on are no longer kept. Unless
-/// `is_exact`, the piece is then a notice that ends where the kept output begins.
+/// Reads the output from `offset` on. Also returns how many bytes, starting at `offset`, have been
+/// deleted by rotation. If some have and `is_exact` is false, the returned piece is a notice that
+/// stands in for them, and ends where the remaining output begins.
 pub(super) fn read(
     kept: &mut Kept,
     offset: u64,
@@ -63,8 +65,8 @@ impl Read for Reader {
     }
 }
 
-/// The output from `from` on, as a download. If some of it is deleted and `is_exact`, the response
-/// is 410 with the oldest offset that is kept.
+/// A download of the output from offset `from` on. If some of that output has been deleted and
+/// `is_exact` is set, the response is 410, with the oldest offset that is still available.
 pub(super) fn download_from(kept: Kept, from: u64, is_exact: bool, name: &str) -> Response {
     if is_exact && from < kept.first() {
         return (StatusCode::GONE, kept.first().to_string()).into_response();
@@ -73,7 +75,8 @@ pub(super) fn download_from(kept: Kept, from: u64, is_exact: bool, name: &str) -
     download::stream(Box::new(Reader { kept, offset: from }), bytes, name)
 }
 
-/// All output that is kept, as a download. Its first line reports what is deleted, if anything is.
+/// A download of all output that is still available. If older output has been deleted, the first
+/// line says so.
 pub(super) fn download_all(kept: Kept, name: &str) -> Response {
     let offset = kept.first();
     let line = match offset {

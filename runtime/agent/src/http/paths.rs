@@ -20,7 +20,7 @@ const RUN_COMPONENTS: usize = 6;
 
 const DIRECTORY: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY);
 
-/// How often a path is resolved again.
+/// How many times to retry resolving a path that a concurrent rename has disturbed.
 const TRIES_MAX: usize = 100;
 
 /// One entry in the listing of a directory.
@@ -118,17 +118,19 @@ fn open_beneath(directory: &OwnedFd, path: &Path, flags: OFlags) -> Result<Owned
     let flags = flags | OFlags::CLOEXEC | OFlags::NONBLOCK | OFlags::NOCTTY;
     let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
     let open = || openat2(directory, path, flags, Mode::empty(), resolve);
-    // A link with `..` fails if any file of the host is renamed at the same time.
+    // Retry, because resolving a symlink with `..` fails if any file on the host is renamed at the
+    // same time.
     let mut tries = std::iter::repeat_with(open).take(TRIES_MAX);
     let settled = tries.find(|opened| !matches!(opened, Err(rustix::io::Errno::AGAIN)));
     Ok(settled.unwrap_or_else(open)?)
 }
 
 impl Located {
-    /// The links in this path may lead to any sandbox.
+    /// Locates a path in the sandboxes. Until `confine` is called, symlinks in the path may lead
+    /// into any sandbox.
     ///
     /// # Errors
-    /// If the path is in no sandbox.
+    /// If the path is not inside a sandbox.
     pub fn new(work_dir: &WorkDir, agent_id: &str, path: &str) -> Result<Located, PathError> {
         let below = within(work_dir, agent_id, path).ok_or(PathError::NotFound)?;
         if path.contains('\0') {

@@ -1,5 +1,5 @@
-//! `/sandboxes`: finds the sandboxes of ended tasks. A new leader has no record of these tasks, and
-//! neither has an agent after a restart, so the disk is searched.
+//! `/sandboxes`: finds the sandboxes of finished tasks by searching the disk. Neither a new leader
+//! nor a restarted agent has a record of these tasks.
 
 use super::AgentHttp;
 use crate::node::history::{AgentHistory, TaskEntry};
@@ -25,10 +25,11 @@ const DIRECTORIES_MAX: usize = 500_000;
 /// The longest name or message in a response, in characters.
 const TEXT_MAX: usize = 1_000;
 
-/// Marathon's custom executors have the id of their task with this prefix.
+/// The id of a Marathon custom executor is this prefix followed by its task's id.
 const EXECUTOR_PREFIX: &str = "marathon-";
 
-/// With a framework, `name` is the whole id of a task. Without one, it is a part of an id.
+/// The tasks to search for. If a framework is given, `name` must be a task's whole id. Otherwise it
+/// matches any part of an id.
 struct TaskQuery {
     name: String,
     framework_id: Option<String>,
@@ -171,8 +172,8 @@ fn ended_tasks(tasks: &BTreeMap<String, TaskEntry>) -> Vec<Value> {
     ended.map(described).collect()
 }
 
-/// The matching tasks of an executor of which only the sandbox is left. A plain command has the id
-/// of its executor, and the members of a task group are listed in the directory `tasks`.
+/// The matching tasks of an executor of which only the sandbox is left. A command task has the same
+/// id as its executor, and the tasks of a group are listed in the sandbox's `tasks` directory.
 fn unrecorded_tasks(executor_id: &str, sandbox: &Path, sought: &TaskQuery) -> Vec<Value> {
     let own = executor_id.strip_prefix(EXECUTOR_PREFIX);
     let mut ids = vec![
@@ -181,7 +182,8 @@ fn unrecorded_tasks(executor_id: &str, sandbox: &Path, sought: &TaskQuery) -> Ve
             .to_owned(),
     ];
     let group = sandbox.join("tasks");
-    // A task owns its sandbox, and could link to any directory of the host.
+    // Do not follow a symlink here. A task owns its sandbox, and could link to any directory of the
+    // host.
     if fs::symlink_metadata(&group).is_ok_and(|entry| entry.is_dir()) {
         ids.extend(children(&group).take(FOUND_MAX).map(|(id, _)| id));
     }

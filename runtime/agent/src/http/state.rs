@@ -49,7 +49,7 @@ pub async fn state(State(agent): State<AgentHttp>, caller: Caller, asked: Parame
     let building = tokio::task::spawn_blocking(move || {
         let history = agent.visible(caller.rights(), OF_STATE);
         let mut state = page(&agent, &history);
-        // The totals also count what the caller may not view.
+        // The totals include the tasks that the caller may not view.
         let used = used(&agent.history.lock());
         state.extend(resources_of(&total, &used, &caller));
         if !caller.may(Action::ViewFlags, &Object::CLUSTER) {
@@ -224,7 +224,8 @@ pub async fn statistics(
     caller: Caller,
     asked: Parameters,
 ) -> Response {
-    // The verb `metrics` is enough for the statistics of the caller's roles, apps and jobs.
+    // Permission to read metrics also covers the statistics of the caller's own roles, apps and
+    // jobs, so add `View` for this listing only.
     let mut rights = caller.rights().clone();
     rights.may.push(Verb::View);
     let shown = list(&agent, rights, described).await;

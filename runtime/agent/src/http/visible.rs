@@ -5,14 +5,15 @@ use crate::node::history::{AgentHistory, ExecutorEntry, FrameworkEntry};
 use tepui_core::access::{Action, Rights};
 use tepui_node::access::objects::{Owner, roles_of};
 
-/// The actions for lists with executors and their tasks.
+/// The actions that a caller needs permission for, to see an executor in a list that includes its
+/// tasks.
 pub(super) const OF_STATE: &[Action] = &[Action::ViewExecutors, Action::ViewTasks];
 
 impl AgentHttp {
     /// A copy of the history that contains only the frameworks that the caller may view, and the
     /// executors on which it may perform all `actions`.
     pub(super) fn visible(&self, rights: &Rights, actions: &[Action]) -> AgentHistory {
-        // Hold the lock only for the copy, because all that follows takes longer.
+        // Hold the lock only while copying the history. The filtering that follows is slower.
         let mut history = self.history.lock().clone();
         if rights.sees_all() {
             return history;

@@ -73,15 +73,17 @@ impl Named {
             && volume.is_some_and(|volume| self.ids.iter().any(|id| **id == *volume.id))
     }
 
-    /// The recorded containers that have one of the volumes, and whether each is using it now.
+    /// The containers in the history that have one of these volumes, each with whether it is using
+    /// the volume now.
     fn users(&self, history: &SharedHistory) -> BTreeMap<ContainerId, bool> {
         let are_in = |resources: &Resources| resources.iter().any(|item| self.has(item));
         let user = |executor: &ExecutorEntry, runs: bool| {
             let tasks = executor.tasks.values().chain(&executor.completed_tasks);
             let tasks = Vec::from_iter(tasks.filter(|task| are_in(&task.info.resources)));
             let is_own = are_in(&executor.info.resources);
-            // A command task's processes can outlive its last update. Other executors keep running
-            // after their tasks finish.
+            // For a command task, count the volume as in use even after the task's last update,
+            // because its processes can outlive that update. For other executors, count only
+            // unfinished tasks, because the executor keeps running after its tasks finish.
             let is_live = |task: &&TaskEntry| executor.command || !task.state().is_terminal();
             let uses = runs && (is_own || tasks.iter().any(is_live));
             (is_own || !tasks.is_empty()).then(|| (executor.container_id.clone(), uses))
@@ -129,7 +131,8 @@ impl Named {
         if stored.len() != self.ids.len() {
             return Err(text(StatusCode::NOT_FOUND, "it has no such volume"));
         }
-        // A new volume's wipe is queued before its creation is reported.
+        // A new volume is wiped once, and that wipe is queued before the volume's creation is
+        // reported. So these two checks together cover the whole time until the wipe has finished.
         if is_new || transfer::is_wiping() {
             let why = "it is creating or deleting a volume: try again";
             return Err(text(StatusCode::SERVICE_UNAVAILABLE, why));
@@ -195,7 +198,7 @@ struct Watch {
 }
 
 impl Watch {
-    /// `None` if the volumes are in use.
+    /// Starts watching the volumes. `None` if they are already in use.
     fn begin(named: Named, agent: &AgentHttp) -> Option<Watch> {
         let before = named.users(&agent.history);
         (!before.values().any(|uses| *uses)).then(|| Watch {
@@ -234,7 +237,8 @@ impl Sink {
 
 impl Write for Sink {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        // The agent forgets old containers, so a check at the end could miss one.
+        // Check periodically whether a task has used the volumes. The agent forgets old containers,
+        // so a single check at the end could miss one.
         if self.checked_at.elapsed() > WATCH {
             self.check()?;
         }
@@ -248,13 +252,15 @@ impl Write for Sink {
     }
 }
 
-/// Writes an archive, or as much of it as possible and then the reason.
+/// Writes an archive of the volumes. After a failure, appends the error message to the partial
+/// archive.
 fn write_archive(directories: &Directories, stored: &[VolumeLocation], mut sink: Sink) {
     let mut buffered = BufWriter::with_capacity(CHUNK_BYTES, &mut sink);
     let saved = transfer::save(stored, &mut buffered);
     // After a failure, the rest of the buffer is of no use.
     let _ = buffered.into_parts();
-    // A directory that has disappeared in the meantime was saved as an empty one.
+    // Check the directories again. One that disappeared during the save would have been archived as
+    // empty, without an error.
     let saved = saved.and_then(|()| check_present(directories, stored));
     if let Err(error) = saved.and_then(|()| sink.check()) {
         let reason = format!("\0{}", error.to_string().replace('\0', ""));
@@ -304,7 +310,7 @@ pub(super) async fn save(
 /// Runs `work` on a dedicated thread. Work in tokio's blocking pool would delay the agent's exit.
 fn on_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> oneshot::Receiver<T> {
     let (done, result) = oneshot::channel();
-    // If there is no thread, the receiver fails.
+    // If the thread cannot be started, the sender is dropped, and the receiver returns an error.
     let _ = std::thread::Builder::new().spawn(move || drop(done.send(work())));
     result
 }
@@ -329,7 +335,8 @@ impl Read for Source {
     }
 }
 
-/// A body that breaks off or stalls ends the archive, which is then refused as truncated.
+/// Forwards the request body to the thread that reads the archive. If the body is interrupted or
+/// stalls, the reader sees the end of its input, and rejects the archive as truncated.
 async fn receive(mut body: Body, chunks: mpsc::Sender<Bytes>) {
     while let Ok(Some(Ok(frame))) = timeout(STALL, body.frame()).await {
         let chunk = frame.into_data().unwrap_or_default();
@@ -358,7 +365,8 @@ pub(super) async fn fill(
         io::ErrorKind::InvalidData => text(StatusCode::UNPROCESSABLE_ENTITY, error.to_string()),
         _ => text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
     };
-    // An untrusted caller must not be able to place a root-owned program on a host.
+    // Keep setuid and setgid bits only for an administrator. Other callers must not be able to
+    // place a root-owned setuid program on a host.
     let volumes = stored.clone();
     let is_trusted = caller.rights().is_admin();
     let staged = on_thread(move || {
@@ -366,7 +374,8 @@ pub(super) async fn fill(
         Staged::read(&volumes, Source { chunks, rest }, is_trusted)
     });
     let staged = staged.await.map_err(|_| ending())?.map_err(failed)?;
-    // The data of a volume that was destroyed in the meantime would never be deleted.
+    // Check that the volumes still exist. Data that is restored into a volume that was destroyed in
+    // the meantime would never be deleted.
     let count = move |node: &tepui_core::agent::AgentNode| {
         node.total().iter().filter(|item| named.has(item)).count()
     };
@@ -377,7 +386,7 @@ pub(super) async fn fill(
     let committed = on_thread(move || {
         watch.check()?;
         staged.commit()?;
-        // This also stores that the volumes have directories now.
+        // The check also records in the ledger that the volumes now have directories.
         check_present(&directories, &stored)
     });
     committed.await.map_err(|_| ending())?.map_err(failed)?;

@@ -28,13 +28,13 @@ pub struct AgentPorts {
     pub journal: Wal,
     /// The agent's containers and their executors.
     pub host: Host,
-    /// Where masters are found.
+    /// Finds the masters.
     pub found: Masters,
     /// Connections to masters.
     pub masters: Links<agent::ToMaster>,
-    /// The memory for long frames that arrive, which all connections share.
+    /// The memory budget for large incoming frames, which all connections share.
     pub frames: FrameRoom,
-    /// Where inputs go.
+    /// The handle through which inputs are sent to the agent's state machine.
     pub node: Handle<AgentNode>,
     /// The last write that was reported to the state machine as durable.
     pub told: WriteSequence,

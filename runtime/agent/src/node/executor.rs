@@ -64,8 +64,8 @@ pub struct Resumed {
 }
 
 impl Resumed {
-    /// Recreates the built-in executors that must survive a restart, and takes their containers out
-    /// of `found`. Call this before the agent's first input.
+    /// Recreates the built-in executors that must survive a restart, and removes their containers
+    /// from `found`. Call this before the agent's state machine receives its first input.
     #[must_use]
     pub fn all(
         machine: &mut AgentNode,
@@ -85,8 +85,8 @@ impl Resumed {
             let launch = Arc::new(launch);
             let with_containers = tasks.into_iter().map(|mut task| {
                 let previous = found.remove(&name_of(&launch, &task.info.task_id, in_groups));
-                // The journal lacks the kills that the executor decided on, for example after
-                // failed health checks.
+                // Restore pending kills from the run directory. The journal does not record the
+                // kills that the executor itself started, for example after failed health checks.
                 let run_dir = &containers.settings().run_dir;
                 if previous
                     .as_ref()
@@ -96,7 +96,8 @@ impl Resumed {
                 }
                 (task, previous)
             });
-            // The agent relaunches any task that is not reported here.
+            // Leave out tasks that were never started. The agent launches every task again that the
+            // executor does not report.
             let known = with_containers
                 .filter(|(task, found)| found.is_some() || task.reported != TaskState::Staging);
             let tasks: Vec<_> = known.collect();
@@ -300,7 +301,8 @@ impl OwnExecutor {
                 Ok((resume.await?, described))
             };
             let container = resuming.await;
-            // If the task exited in the meantime, its exit status determines its state.
+            // Monitor the container even if the task exited while the agent was down. Its stored
+            // exit status then determines the task's state.
             let age = previous.file.process().and_then(|process| process.age());
             own.follow(&task.info, container, age.unwrap_or_default())
                 .await;
@@ -314,7 +316,9 @@ impl OwnExecutor {
             Err(message) => (None, interruption(&message), message),
             Ok(running) => {
                 let ended = self.until_end(task, running, age).await;
-                // A supervisor that is killed stores no status, and only its parent receives one.
+                // A supervisor that is killed writes no status file, and only its parent process
+                // gets its exit status. So if the status is unknown and this executor sent SIGKILL,
+                // report the task as killed.
                 let is_forced = self
                     .tasks
                     .lock()
@@ -417,7 +421,8 @@ async fn speak(mut to_say: mpsc::UnboundedReceiver<AgentInput>, agent: ExecutorA
 struct OwnPorts {
     own: OwnExecutor,
     said: mpsc::UnboundedSender<AgentInput>,
-    /// Maps the executor's ID for each connection to the agent's ID for it.
+    /// The executor and the agent each have their own `Peer` for a connection between them. This
+    /// maps the executor's to the agent's.
     peers: BTreeMap<Peer, Peer>,
 }
 
@@ -494,7 +499,8 @@ impl OwnPorts {
 
 /// Resumes the executors of the previous agent process, unless the agent refuses to continue.
 pub async fn resume_all(resumed: Vec<Resumed>, node: Handle<AgentNode>) {
-    // The agent decides on its first input whether it can continue.
+    // Send a tick first. The agent's state machine decides on its first input whether it can
+    // continue.
     node.input(AgentInput::Tick).await;
     if node.inspect(AgentNode::is_over).await == Some(false) {
         resumed.into_iter().for_each(Resumed::run);

@@ -105,7 +105,7 @@ pub struct FrameworkEntry {
     pub info: Option<Arc<FrameworkInfo>>,
     /// Executors that run.
     pub executors: BTreeMap<ExecutorId, ExecutorEntry>,
-    /// Executors that are over, oldest first.
+    /// The executors that have exited, oldest first.
     pub completed_executors: VecDeque<ExecutorEntry>,
     /// Whether the framework was torn down. Then the agent stores no further updates of its tasks.
     torn_down: bool,
@@ -126,7 +126,7 @@ pub struct AgentHistory {
     pub completed_frameworks: VecDeque<(FrameworkId, FrameworkEntry)>,
     /// The executor of each running container.
     containers: BTreeMap<ContainerId, (FrameworkId, ExecutorId)>,
-    /// What was counted since the process began.
+    /// The counters for metrics, since this process started.
     pub counts: Counts,
     /// When the process began.
     pub started_at: SystemTime,
@@ -147,7 +147,8 @@ impl Default for AgentHistory {
     }
 }
 
-/// The history as its writer and its readers share it.
+/// A handle to the history, shared between the agent, which updates it, and the HTTP handlers,
+/// which read it.
 #[derive(Clone, Debug, Default)]
 pub struct SharedHistory {
     history: Arc<Mutex<AgentHistory>>,
@@ -219,7 +220,8 @@ impl AgentHistory {
             Write::Retired => {
                 self.agent_id = None;
                 self.frameworks.clear();
-                // No record says that the executors of a retired agent have exited.
+                // When an agent retires, the journal gets no exit records for its executors, so
+                // clear their containers here.
                 self.containers.clear();
             }
             Write::KillRequested { .. }
@@ -364,8 +366,8 @@ impl AgentHistory {
         executor.complete(task_id);
     }
 
-    /// The executor of this task. It may have ended already, while the task's last updates are
-    /// still to come or to be acknowledged.
+    /// The executor of this task. The executor may already have exited, while the task's last
+    /// updates have yet to arrive or be acknowledged.
     fn executor_of(
         &mut self,
         framework_id: &FrameworkId,
@@ -428,8 +430,8 @@ impl AgentHistory {
         }
     }
 
-    /// Applies a snapshot at the start of a journal. A later one only repeats what the history
-    /// contains.
+    /// Applies the snapshot at the start of a journal. Later snapshots are ignored, because they
+    /// only repeat what the history already contains.
     fn take_snapshot(&mut self, checkpoint: &tepui_core::agent::Checkpoint) {
         if !self.frameworks.is_empty() || self.agent_id.is_some() {
             return;
@@ -470,9 +472,9 @@ impl ExecutorEntry {
         }
     }
 
-    /// Completes the tasks of an executor whose framework was torn down. Those that had not ended
-    /// count as killed, because no update follows. As in Mesos, those that had ended stay in
-    /// `tasks`, although their last updates will not be acknowledged.
+    /// Completes the tasks of an executor whose framework was torn down. Tasks that were not
+    /// terminal yet count as killed, because no update will follow. As in Mesos, tasks that were
+    /// already terminal stay in `tasks`, although their last updates will never be acknowledged.
     fn complete_all(&mut self) {
         let tasks = std::mem::take(&mut self.tasks).into_iter();
         let (ended, running): (BTreeMap<_, _>, BTreeMap<_, _>) =

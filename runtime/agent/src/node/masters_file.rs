@@ -8,7 +8,7 @@ use tepui_core::model::MasterInfo;
 use tepui_node::disk::replaced;
 use tokio::sync::watch;
 
-/// The latest list. It is not set in an agent without the flag.
+/// The latest list of masters. Unset if the agent runs without `--masters_file`.
 static LATEST: OnceLock<watch::Sender<Arc<[MasterInfo]>>> = OnceLock::new();
 
 /// Starts writing the file: after the first registration, and whenever the list changes.
@@ -29,7 +29,7 @@ pub fn keep(path: PathBuf) {
     });
 }
 
-/// Takes the list from a message of the leader, if it has one.
+/// Updates the list of masters from a message that the leader sent, if the message contains one.
 pub fn note(message: &ToAgent) {
     if let (ToAgent::Alive { masters, .. }, Some(latest)) = (message, LATEST.get())
         && !masters.is_empty()

@@ -17,7 +17,7 @@ use tepui_page::act::Act;
 use tepui_page::model::AgentState;
 use tepui_page::view::{AgentDetail, AgentRow};
 
-/// The maximum number of agents on one host that are checked for a port.
+/// The maximum number of agents on one host that are examined to find the one with a given port.
 const SAME_HOST: usize = 100;
 
 /// How long `--start-first` waits for replacements, without `--timeout`.
@@ -108,7 +108,8 @@ pub fn named_as_target(session: &mut Session<'_, '_>, name: &str) -> Result<Agen
     }
 }
 
-/// Returns the agents, except gone ones, whose host name or address is this IP.
+/// Returns the agents whose host name or address is this IP. Agents that are marked gone are
+/// excluded.
 fn at_ip(session: &mut Session<'_, '_>, ip: IpAddr) -> Result<Vec<AgentRow>, Failure> {
     let has_ip = |place: &str| {
         let host = place.rsplit_once(':').map_or("", |(host, _)| host);
@@ -132,7 +133,8 @@ fn at_ip(session: &mut Session<'_, '_>, ip: IpAddr) -> Result<Vec<AgentRow>, Fai
     Ok(found)
 }
 
-/// Returns the only agent, except gone ones, at this host and port. The host is a name or an IP.
+/// Returns the only agent at this host and port. The host is a name or an IP. Agents that are
+/// marked gone are excluded.
 fn at_address(
     session: &mut Session<'_, '_>,
     host: &str,
@@ -215,7 +217,8 @@ fn wait(
     // The leader takes a moment to start the drain. Until then, the agent still shows as in use.
     let mut has_begun = vec![false; agents.len()];
     loop {
-        // Watch from the position of the oldest response, so that no later change is missed.
+        // Reset the position, so that the event stream starts from the first response read below
+        // and no later change is missed.
         changes.at = None;
         for (agent, has_begun) in agents.iter_mut().zip(&mut has_begun) {
             if is_drained(agent.state) {

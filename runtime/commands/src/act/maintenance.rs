@@ -126,7 +126,8 @@ fn others(windows: &[Window], without: &[MachineName]) -> Vec<Planned> {
         .collect()
 }
 
-/// Resolves a machine name against the schedule, then the agents, or parses it as `HOST,IP`.
+/// Resolves a machine name. Looks for it in the maintenance schedule, then among the agents, and
+/// otherwise parses it as `HOST,IP`.
 fn machine(
     session: &mut Session<'_, '_>,
     windows: &[Window],

@@ -168,7 +168,7 @@ pub fn prompt(session: &mut Session<'_, '_>, name: &str) -> Result<Vec<u8>, Fail
                     while session.around.world.keys(Duration::from_millis(200)).len() > 1 {}
                     return Err(Failure::usage("the value has several lines: use --file"));
                 }
-                // Ctrl-C and ctrl-D.
+                // Ctrl-C and Ctrl-D.
                 3 | 4 => return Err(Failure::new(code::INTERRUPTED, "")),
                 // Backspace removes all bytes of a character.
                 8 | 127 => while typed.pop().is_some_and(|byte| byte & 0xc0 == 0x80) {},

@@ -197,7 +197,7 @@ pub fn until<T>(
     }
 }
 
-/// The moment at which `time` from now has passed.
+/// Returns the current time plus `time`.
 pub fn after(session: &Session<'_, '_>, time: Duration) -> Moment {
     let millis = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     Moment(session.now().0.saturating_add(millis))
@@ -242,7 +242,7 @@ pub fn absolute(app: &str) -> String {
     format!("/{}", app.trim_matches('/'))
 }
 
-/// The path of an app at its scheduler.
+/// The path of an app in the scheduler's API.
 pub fn app_path(app: &str) -> String {
     let parts = Vec::from_iter(app.split('/').map(encoded));
     format!("/v2/apps{}", parts.join("/"))

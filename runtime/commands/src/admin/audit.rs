@@ -56,7 +56,8 @@ struct Line {
     line: AuditLine,
 }
 
-/// The servers to query, by address: each one's kind, and whether it is known to exist.
+/// The servers to query, by address. Each has its kind, and a flag that is false if its address is
+/// only a guess.
 type Servers = BTreeMap<String, (Expect, bool)>;
 
 impl Flags {
@@ -129,7 +130,8 @@ impl Flags {
         }
         let principal = self.principal.as_deref().map(encoded);
         query.extend(principal.map(|name| format!("principal={name}")));
-        // Words and --refused are filtered in the client, so the server must not limit first.
+        // Pass the limit to the server only if the client does no filtering. Search words and
+        // --refused are applied in the client, before the limit.
         if self.words.is_empty() && !self.refused {
             query.extend(limit.map(|limit| format!("limit={limit}")));
         }
@@ -152,8 +154,8 @@ impl Flags {
         let masters = masters(session)?;
         let mut servers = Servers::new();
         for leader in schedulers(session) {
-            // Previous leaders have log entries too. Guess their addresses, since schedulers
-            // usually run on the masters' hosts.
+            // Scheduler instances that led earlier have log entries too. Guess their addresses,
+            // since schedulers usually run on the masters' hosts.
             let port = leader.rsplit(':').next().unwrap_or_default();
             for (host, _) in masters.iter().filter_map(|one| one.rsplit_once(':')) {
                 let guess = (Expect::Scheduler, false);

@@ -131,7 +131,8 @@ impl Join {
 impl Security {
     pub(super) fn to(&self) -> To {
         match &self.step {
-            // `join` takes the masters as an argument, so no others are probed.
+            // `join` takes the masters as an argument, so connect only to those, not to the current
+            // context's masters.
             Some(Step::Join(join)) => To {
                 master: Some(join.masters.clone()),
                 ..To::default()
@@ -181,7 +182,7 @@ impl Security {
         let saved = save_in(settings, &token, &target.masters, target.name.as_deref());
         let kept = match &saved {
             Ok(context) => format!("It is stored with the context {context}"),
-            // Print the token, because it cannot be requested again.
+            // The token could not be stored, so print it: it cannot be retrieved again.
             Err(why) => format!("It cannot be stored ({}): {}", why.message, issued.token),
         };
         let text = format!(
@@ -311,7 +312,7 @@ fn rotated(session: &mut Session<'_, '_>, timeout: Duration) -> Result<Status, F
         let text = match get::<Status>(session, api::STATUS) {
             Ok(status) if !status.is_rotating => return Ok(status),
             Ok(status) => session.shown(&progress(&status)),
-            // The rotation outlasts a change of leader.
+            // Keep waiting, because the rotation continues after a change of leader.
             Err(failure) if failure.code == code::NO_MASTER => failure.message,
             Err(failure) => return Err(failure),
         };

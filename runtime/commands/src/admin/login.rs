@@ -53,7 +53,8 @@ pub fn run(around: &mut Environment<'_>, flags: &Flags) -> Result<(), Failure> {
     let Some(masters) = &flags.masters else {
         return with(around, &flags.asking.to, |at| flags.link(at));
     };
-    // Check this first, since the parse error would print a token given in place of the masters.
+    // Detect a token passed in place of the masters before parsing them, because the parse error
+    // would print the token.
     if masters.starts_with(tepui_security::token::PREFIX) {
         let text = "give the masters as the argument, and the token on standard input";
         return Err(Failure::usage(text));
@@ -123,8 +124,8 @@ impl Flags {
     }
 
     fn link(&self, session: &mut Session<'_, '_>) -> Result<(), Failure> {
-        // Browsers accept only addresses in the certificate, and the address that the user gave may
-        // not be among them.
+        // Build the link from an address that the masters report. Browsers accept only the
+        // addresses in the certificate, which may not include the one that the user gave.
         let masters = super::masters(session).ok();
         let master = masters.and_then(|all| all.into_iter().next());
         let given = session.target.masters.split(',').next().unwrap_or_default();

@@ -60,7 +60,7 @@ struct New {
     note: Option<String>,
 }
 
-/// Reads a lifetime.
+/// Parses a token lifetime, and returns it in seconds.
 pub(super) fn seconds(text: &str) -> Result<u64, String> {
     match span(text).as_ref().map(Duration::as_secs)? {
         0 => Err(String::from("the minimum is 1s")),
@@ -132,7 +132,8 @@ pub(super) fn create(
     how: &Changing,
     request: &NewToken,
 ) -> Result<(), Failure> {
-    // Look up the leader first, so that a failure cannot lose a token that was already created.
+    // Look up the leader before creating the token. If the lookup failed afterwards, the new token
+    // would never be printed.
     let leader = match request.purpose {
         Purpose::Principal => None,
         _ => masters(session)?.into_iter().next(),

@@ -23,9 +23,11 @@ pub(crate) struct Stored {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Credential {
     pub(crate) token: String,
-    /// The cluster's masters. A context with one of them never falls back to plain HTTP.
+    /// The cluster's masters. A context that lists any of them always uses TLS, and never falls
+    /// back to plain HTTP.
     pub(crate) masters: String,
-    /// On the host of `tepui init`, the file in which the agent keeps the list of masters.
+    /// The file in which the local agent keeps the current list of masters. Only set on the host
+    /// where `tepui init` ran.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) masters_file: Option<String>,
 }
@@ -39,7 +41,7 @@ impl Credential {
 }
 
 impl Stored {
-    /// Reads the file. Without one, there are no credentials.
+    /// Reads `credentials.toml`. A missing file means that there are no credentials.
     pub(crate) fn read(settings: Option<&Path>) -> Result<Stored, Failure> {
         let Some(path) = settings.map(|directory| directory.join(FILE)) else {
             return Ok(Stored::default());
@@ -49,16 +51,17 @@ impl Stored {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
             Err(error) => return Err(wrong(&path, &error)),
         };
-        // The parser's message would quote the line, and with it a token.
+        // Discard the parser's message, because it quotes the invalid line, which may contain a
+        // token.
         toml::from_str(&text).map_err(|_| {
             let advice = "the file is damaged: remove it, and run `tepui login` again";
             wrong(&path, &advice)
         })
     }
 
-    /// Returns the pin and credential for a context's masters. The first matching address wins:
-    /// later addresses were discovered, and another cluster may use the same ones in its own
-    /// network.
+    /// Returns the CA pin and credential for a context's masters. The first address that matches a
+    /// credential wins. The later addresses in the list were discovered automatically, and could
+    /// also belong to another cluster in a different network.
     pub(crate) fn of(&self, masters: &str) -> Option<(&String, &Credential)> {
         let of = |master| self.clusters.iter().find(|(_, one)| one.is_for(master));
         masters.split(',').find_map(of)
@@ -90,7 +93,8 @@ pub(crate) fn save_in(
     let mut stored = Stored::read(settings)?;
     let mut file = Contexts::read(settings)?;
     let former = stored.clusters.remove(&token.pin.to_string());
-    // A cluster that was recreated at the same address has a different pin.
+    // Remove any older credential for these masters. A cluster that was recreated at the same
+    // address has a different CA pin, so its entry would not be overwritten.
     stored.clusters.retain(|_, old| !old.is_for(masters));
     let credential = Credential {
         token: token.reveal(),

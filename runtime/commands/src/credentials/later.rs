@@ -13,7 +13,7 @@ use tepui_node::net::address;
 /// How long a command may be delayed by [`learn`].
 const LEARN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The part of the leader's answer to `/masters` that is used.
+/// The fields that are read from the leader's response to `/masters`.
 #[derive(serde::Deserialize)]
 struct Listed {
     flag: String,
@@ -21,7 +21,7 @@ struct Listed {
 
 /// Returns a context's `masters`, followed by the masters that joined its cluster later.
 pub(crate) fn with(settings: Option<&Path>, masters: &str) -> String {
-    // A damaged file is reported when the token is chosen.
+    // Ignore a damaged file here. The error is reported later, when the token is selected.
     let stored = Stored::read(settings).unwrap_or_default();
     let listed = find(&stored, settings, masters)
         .and_then(|(own, learned)| of_agent(own).or_else(|| fs::read_to_string(learned).ok()))
@@ -37,14 +37,15 @@ pub(crate) fn with(settings: Option<&Path>, masters: &str) -> String {
 }
 
 /// Fetches the list of masters from the leader, and stores it. The process must already use the
-/// cluster's token, so that only its masters can respond. Errors are ignored, since the command
-/// that follows reports them.
+/// cluster's token, so that the responding master is authenticated. Errors are ignored, because the
+/// command's next request reports them.
 pub(crate) fn learn(settings: Option<&Path>, masters: &str) -> Option<()> {
     let stored = Stored::read(settings).ok()?;
     let (_, path) = find(&stored, settings, masters).filter(|(own, _)| of_agent(own).is_none())?;
     let asked = async {
         for address in answering::ordered(&masters.parse().ok()?).await.addresses() {
-            // A master that was removed has no leader.
+            // Skip masters that return a server error, such as one that was removed from the
+            // cluster and so has no leader.
             let answer = client::get(address, "/masters").await.ok();
             if let Some(answer) = answer.filter(|answer| !answer.status.is_server_error()) {
                 return serde_json::from_slice::<Listed>(&answer.body).ok();
@@ -60,8 +61,9 @@ pub(crate) fn learn(settings: Option<&Path>, masters: &str) -> Option<()> {
     replaced::write(&path, list.as_bytes()).ok()
 }
 
-/// Returns the credential for `masters` and the file that [`learn`] writes. It is separate from
-/// `credentials.toml`, so that it cannot overwrite the token of a concurrent login.
+/// Returns the credential for `masters`, and the path of the file that [`learn`] writes. That file
+/// is separate from `credentials.toml`, so that writing it cannot overwrite a token stored by a
+/// concurrent `tepui login`.
 fn find<'s>(
     stored: &'s Stored,
     settings: Option<&Path>,
@@ -75,8 +77,8 @@ fn find<'s>(
     Some((own, settings?.join(format!("masters-{pin}"))))
 }
 
-/// Reads the agent's list of masters on the host where `tepui init` ran. The file is missing if
-/// that host was removed.
+/// Reads the list of masters that the local agent keeps on the host where `tepui init` ran. The
+/// file is missing if that host was removed from the cluster.
 fn of_agent(own: &Credential) -> Option<String> {
     fs::read_to_string(own.masters_file.as_ref()?).ok()
 }

@@ -1,7 +1,7 @@
 //! Selects the token that a command sends to a secure cluster.
 //!
-//! A token contains the pin of its cluster's CA, and is sent only to a master whose certificate
-//! matches that pin. Other servers receive a ticket.
+//! A token contains the pin (fingerprint) of its cluster's CA, and is sent only to a master whose
+//! certificate matches that pin. Other servers receive a short-lived ticket instead.
 
 pub(crate) mod file;
 pub(crate) mod later;
@@ -33,10 +33,10 @@ pub const VARIABLE: &str = "TEPUI_TOKEN";
 /// The timeout for identifying the cluster at an address.
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// At most this much of a file with a token or a password is read.
+/// The maximum number of bytes read from a token or password file.
 const SECRET_BYTES_MAX: u64 = 1024;
 
-/// The longest refusal that is shown, in columns.
+/// The maximum length shown of a server's refusal message, in columns.
 const REFUSAL_MAX: usize = 600;
 
 /// Stores a token in the user's `credentials.toml`, and makes a context for `master` the current
@@ -71,12 +71,14 @@ pub(crate) fn choose(
         Err(_) if target.name.is_none() => return Ok(()),
         stored => stored?,
     };
-    // Do not probe: an impostor could claim to be an insecure cluster, and then receive secrets.
+    // If a token is stored for the context's masters, use it without probing. An impostor could
+    // answer a probe by claiming to be an insecure cluster, and would then receive secrets.
     if target.name.is_some()
         && let Some((_, own)) = stored.of(&target.masters)
     {
         install(parse(&own.token, "the stored token")?, &target.masters)?;
-        // Skip this for shell completion, which has a much shorter timeout.
+        // Refresh the stored list of masters, except during shell completion, which has a much
+        // shorter timeout.
         if timeout >= PROBE_TIMEOUT {
             later::learn(settings, &target.masters);
         }
@@ -107,14 +109,16 @@ async fn fitting(mut tokens: Vec<Token>, masters: &Masters) -> Option<Token> {
     let first = masters.target(masters.addresses().first()?.clone());
     let address = first.find().await.ok()?;
     let health = format!("http://{address}/health");
-    // The plain HTTP request fails if the address was given with https://.
+    // Ask for the CA's pin over plain HTTP. This fails if the address was given with https://, in
+    // which case the loop below finds the token.
     if let Ok(answer) = client::follow(&health, None).await {
         let pin = answer.headers().get(AUTHORITY)?;
         if let Some(at) = tokens.iter().position(|one| *pin == one.pin.to_string()) {
             return Some(tokens.swap_remove(at));
         }
     }
-    // After a rotation, the token has the pin of a previous CA.
+    // Try a TLS handshake with each token. After a CA rotation, a valid token has the pin of a
+    // previous CA, so the comparison above misses it.
     for token in tokens {
         let context = Context::new(setup(&token)).ok()?;
         if context.connect(&address, &Expect::Scheduler).await.is_ok() {
@@ -124,7 +128,7 @@ async fn fitting(mut tokens: Vec<Token>, masters: &Masters) -> Option<Token> {
     None
 }
 
-/// The token of `--token_file`, or else of [`VARIABLE`].
+/// Reads the token from `--token_file`, or else from the environment variable [`VARIABLE`].
 pub(crate) fn given(token_file: Option<&Path>) -> Result<Option<Token>, Failure> {
     if let Some(path) = token_file {
         return parse(&secret_in(path, "--token_file")?, "--token_file").map(Some);
@@ -149,7 +153,7 @@ pub(crate) fn first_line(
     Ok(text.lines().next().unwrap_or_default().to_owned())
 }
 
-/// Reads a principal's token. `origin` is for messages.
+/// Parses a principal's token. `origin` says where it came from, for error messages.
 pub(crate) fn parse(text: &str, origin: &str) -> Result<Token, Failure> {
     let wrong = |why: &str| Failure::usage(format!("{origin}: {why}"));
     let token = text
@@ -179,8 +183,8 @@ pub(crate) fn install(token: Token, masters: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// While a cluster is being secured, some agents have no TLS yet. Allows plain connections, which
-/// carry no credential, if the master at `address` reports that mode.
+/// Allows plain HTTP connections, which carry no credential, if the master at `address` reports
+/// that the cluster is still being secured. In that phase, some agents have no TLS yet.
 pub(crate) async fn admit_plain_agents(address: &str) -> Option<()> {
     let pin = Some(secure::pin()?);
     let answer = client::get(address, api::STATUS).await.ok()?;

@@ -34,7 +34,8 @@ impl Tickets {
     }
 
     async fn ticket(&self, server: String) -> Result<String, String> {
-        // Holding the lock lets the readers of many tasks share one request.
+        // Hold the lock during the request, so that concurrent callers, such as the log readers of
+        // many tasks, share one ticket.
         let mut kept = self.kept.lock().await;
         kept.retain(|_, (since, _)| since.elapsed() < KEPT_FOR);
         if let Some((_, ticket)) = kept.get(&server) {

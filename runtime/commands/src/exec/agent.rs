@@ -18,10 +18,10 @@ use tepui_node::net::socket::TcpTimeouts;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-/// How long a short call may take.
+/// The timeout for calls that do not stream.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The longest answer to a short call, and the longest refusal.
+/// The maximum size of a response that is not a stream, including error responses.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
 /// An agent, at its `host:port`.
@@ -66,7 +66,7 @@ impl Agent {
         self.check(response).await.map(drop)
     }
 
-    /// Waits for the end of a container. Returns its status as `waitpid` reports it.
+    /// Waits for a container to exit. Returns its status as `waitpid` reports it.
     pub(super) async fn wait(&self, container_id: &ContainerId) -> Result<i32, String> {
         let call = Call {
             r#type: Some(Type::WaitNestedContainer),
@@ -111,7 +111,7 @@ impl Agent {
         self.ask(&call).await.map(drop)
     }
 
-    /// Sends a call with a short answer, which may be empty.
+    /// Sends a call that does not stream, and reads the response, which may be empty.
     async fn ask(&self, call: &Call) -> Result<Answer, String> {
         let asking = async {
             let headers = [("Content-Type", PROTOBUF), ("Accept", PROTOBUF)];
@@ -171,7 +171,7 @@ impl Agent {
     }
 }
 
-/// A record of an input stream.
+/// Encodes one record of the input stream.
 pub(super) fn record(attach: call::AttachContainerInput) -> Bytes {
     let call = Call {
         r#type: Some(Type::AttachContainerInput),

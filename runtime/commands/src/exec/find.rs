@@ -1,4 +1,4 @@
-//! Finds the task that the user means, and its container.
+//! Finds the task that the user specified, and its container.
 
 use super::super::leader_page;
 use serde::Deserialize;

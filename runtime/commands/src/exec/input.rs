@@ -135,10 +135,10 @@ fn read_input() -> mpsc::Receiver<Vec<u8>> {
                 Err(Errno::AGAIN) => {
                     let input = stdin();
                     let mut waiting = [PollFd::new(&input, PollFlags::IN)];
-                    // If this fails, so does the next read.
+                    // Ignore errors: if `poll` fails, the next read fails too.
                     let _ = poll(&mut waiting, None);
                 }
-                // The input is over, or its terminal is gone.
+                // End of input, or the terminal was closed.
                 Ok(_) | Err(_) => return,
             }
         }

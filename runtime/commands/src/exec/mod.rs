@@ -50,7 +50,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(120);
 /// program exited.
 const LAST_OUTPUT: Duration = Duration::from_secs(5);
 
-/// The longest record of output that is read.
+/// The maximum size of one output record.
 const RECORD_BYTES_MAX: usize = 64 << 20;
 
 /// A shell script that changes directory and then executes its remaining arguments.
@@ -90,10 +90,10 @@ pub struct Flags {
     workdir: Option<String>,
 }
 
-/// Runs the program and waits for its end.
+/// Runs the program and waits for it to exit.
 ///
 /// # Errors
-/// When the task is not found, when the program cannot be started, or when its end is unknown.
+/// If the task is not found, the program cannot be started, or its exit status is unknown.
 pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     let masters = flags.reach.masters(Access::Change)?;
     process::block_on(2, serve(flags, &masters))
@@ -124,10 +124,10 @@ async fn serve(flags: &Flags, masters: &Masters) -> Result<ExitCode, Failure> {
     };
     let (agent, container_id, output) = tokio::select! {
         started = starting => started.map_err(failed)?,
-        // The agent kills a program when its client disconnects.
+        // Exiting is enough to stop the program: the agent kills it when its client disconnects.
         signal = signals.next() => return Ok(exit_code(signal)),
     };
-    // If this process has no terminal, it still forwards its input.
+    // Ignore a failure to enter raw mode. Input is forwarded even if this process has no terminal.
     let raw = has_terminal.then(Raw::begin).and_then(Result::ok);
     let shown = follow(&agent, &container_id, output, has_terminal, signals).await;
     drop(raw);
@@ -195,7 +195,7 @@ enum Shown {
     Interrupted(i32),
 }
 
-/// Passes on input and output until the program has ended.
+/// Forwards input and output until the program exits.
 async fn follow(
     agent: &Agent,
     container_id: &ContainerId,
@@ -234,7 +234,7 @@ async fn follow(
     }
 }
 
-/// Copies the program's output to that of this process, until it ends.
+/// Copies the program's output to this process's stdout and stderr, until the stream ends.
 async fn copy(mut output: Incoming) -> Result<(), Failure> {
     let lost =
         |error: &dyn std::fmt::Display| failed(format!("the rest of the output is lost: {error}"));

@@ -1,10 +1,10 @@
-//! The signals that end a command, or the program that `tepui exec` runs.
+//! The signals that terminate a command, or that are forwarded to the program run by `tepui exec`.
 
 use tepui_node::cli::Failure;
 use tepui_node::cli::process::UnlessIgnored;
 use tokio::signal::unix::SignalKind;
 
-/// The number of the signal for a terminal that was closed.
+/// The number of SIGHUP, which is sent when the terminal is closed.
 pub(super) const HANGUP: i32 = 1;
 
 /// Listeners for all termination signals.
@@ -17,10 +17,10 @@ pub(crate) struct EndSignals {
 }
 
 impl EndSignals {
-    /// Starts to listen.
+    /// Installs the signal handlers.
     ///
     /// # Errors
-    /// When the host refuses.
+    /// If the operating system rejects a handler.
     pub(crate) fn listen() -> Result<EndSignals, Failure> {
         Ok(EndSignals {
             hangup: UnlessIgnored::listen(SignalKind::hangup())?,

@@ -8,14 +8,14 @@ use rustix::termios::{
 use std::io;
 use tepui_mesos::v1::tty_info::WindowSize;
 
-/// Whether both standard input and output are terminals. If only one is, the other may be a file,
-/// which a terminal would corrupt by adding carriage returns.
+/// Whether both standard input and standard output are terminals. If only one is, the other may be
+/// a file, and a remote terminal would corrupt its data by adding carriage returns.
 pub(super) fn is_present() -> bool {
     isatty(stdin()) && isatty(stdout())
 }
 
-/// Whether standard input is a terminal that belongs to another foreground job. The kernel stops a
-/// background job that reads from it.
+/// Whether this process is a background job of the terminal on its standard input. The kernel would
+/// stop it if it read from that terminal.
 pub(super) fn is_used_elsewhere() -> bool {
     let foreground = tcgetpgrp(stdin());
     foreground.is_ok_and(|foreground| foreground != getpgrp())

@@ -1,4 +1,5 @@
-//! The container that `tepui execute` asks for. Its flags have the names of `mesos-execute`.
+//! The container that `tepui execute` requests. The flags have the same names as in
+//! `mesos-execute`.
 
 use clap::{Args, ValueEnum};
 use std::sync::Arc;
@@ -83,7 +84,8 @@ impl ContainerFlags {
         } else {
             container.mesos = self.docker_image.as_deref().map(own_image);
         }
-        // The master and agent already have the ids, so the required fields can stay empty.
+        // `TaskInfo` requires a name and ids, but they can stay empty here, because the master and
+        // the agent receive the real values separately.
         let described = TaskInfo {
             name: Some(String::new()),
             task_id: Some(TaskId {
@@ -136,7 +138,7 @@ impl ContainerFlags {
         }
     }
 
-    /// The ports of the host that the task needs, as `ports` in a list of resources.
+    /// The host ports that the task needs, formatted as a `ports` resource.
     #[must_use]
     pub fn ports(&self) -> Option<String> {
         let ports = self.publish.iter().filter_map(|mapping| mapping.host_port);

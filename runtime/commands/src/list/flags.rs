@@ -3,7 +3,7 @@ use clap::{Args, ValueEnum};
 use std::time::Duration;
 use tepui_page::time::parse_span;
 
-/// Reads a length of time, as in `90s`, `30m`, `2h`.
+/// Parses a duration such as `90s`, `30m` or `2h`.
 pub(crate) fn span(text: &str) -> Result<Duration, String> {
     match parse_span(text) {
         Some(millis) => Ok(Duration::from_millis(millis)),
@@ -109,7 +109,8 @@ impl Terms {
     /// exact match.
     pub fn with(mut self, field: &str, sign: char, value: Option<&String>) -> Terms {
         if let Some(value) = value {
-            // Only quotes can keep spaces together. Commas separate several values.
+            // Quote the value if it contains spaces. Otherwise leave it unquoted, so that commas
+            // can separate several values.
             let is_plain = !value.contains([' ', '\t', '"']) && !value.is_empty();
             let term = if is_plain {
                 format!("{field}{sign}{value}")
@@ -212,7 +213,7 @@ mod tests {
         assert!(parsed("count=0").1.holds(0));
         assert!(parsed("count<2").1.holds(1));
         assert!(condition("count>many").is_err());
-        // A label can start with `count`.
+        // A word that merely starts with `count` is an ordinary filter term.
         assert_eq!(parsed("country").0, "country");
     }
 

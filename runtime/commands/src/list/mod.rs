@@ -22,7 +22,7 @@ use tepui_page::view::Overview;
 /// The default number of rows on a terminal.
 const ROWS: usize = 100;
 
-/// The longest name that a terminal shows in a list of names.
+/// The maximum length of a name when only names are listed on a terminal.
 const NAME_MAX: usize = 1000;
 
 /// A column of a list.
@@ -217,7 +217,7 @@ impl<'k, R: DeserializeOwned> Writer<'k, R> {
     }
 }
 
-/// Writes rows that were read already.
+/// Prints rows that have already been fetched.
 pub fn write_rows<R: DeserializeOwned>(
     session: &mut Session<'_, '_>,
     kind: &Kind<R>,
@@ -310,7 +310,8 @@ fn explain_none<R>(
     if things != "tasks" {
         return Ok(());
     }
-    // A new leader learns about running tasks from their agents, but not about finished ones.
+    // A new leader learns about running tasks from their agents, but not about finished ones, so
+    // the list may be incomplete after an election.
     let view: Overview = session.view("overview")?;
     let since = view.masters.since;
     let now = session.now();

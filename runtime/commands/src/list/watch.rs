@@ -1,4 +1,5 @@
-//! Lists that are shown again when they change, and waits for a condition.
+//! Implements `--watch`, which shows a list again when it changes, and `--until`, which waits for a
+//! condition.
 
 use super::flags::condition;
 use super::{Format, Kind, ListRequest, Listing, Page, ROWS, Writer, changes, path};
@@ -110,7 +111,7 @@ pub fn watch<R: DeserializeOwned>(
 struct PrintedRows(HashSet<u64>);
 
 impl PrintedRows {
-    /// Keeps the rows that were not there before, or have changed.
+    /// Removes the rows that were already printed, leaving only new and changed rows.
     fn keep_new(&mut self, items: &mut Vec<&RawValue>) {
         let number = |item: &RawValue| {
             let mut hasher = DefaultHasher::new();

@@ -10,10 +10,10 @@ use tepui_page::view::TaskRow;
 /// How much is read at a time, in bytes.
 const PART: u64 = 64 * 1024;
 
-/// At most this much is read to find the last lines, in bytes.
+/// The maximum number of bytes read from the end of a file to find its last lines.
 const END: u64 = 16 * PART;
 
-/// How much is shown of a last line that is longer than [`END`], in bytes.
+/// The number of bytes shown from the end of a last line that is longer than [`END`].
 const LINE_END: usize = 8 * 1024;
 
 /// A task whose output is read.
@@ -22,11 +22,11 @@ pub struct Source {
     pub file: String,
     /// The API path of the task's file, without offset and length.
     path: String,
-    /// Where the next part begins.
+    /// The file offset of the next read.
     offset: u64,
     /// The beginning of a line that is not complete yet.
     pub rest: String,
-    /// Whether the file is longer than what was read of it.
+    /// Whether the file has more data after what was read.
     pub has_more: bool,
     /// How many bytes were skipped before the latest lines, because the agent had already deleted
     /// them.
@@ -65,7 +65,8 @@ impl Source {
         let mut begin = end.offset;
         let mut text = end.text;
         self.offset = end.offset + end.length;
-        // One extra newline proves that the first requested line is complete.
+        // Read back until there is one more newline than lines requested, which proves that the
+        // first requested line is complete.
         while text.matches('\n').count() <= lines
             && begin > self.missed
             && self.offset - begin < END
@@ -87,7 +88,8 @@ impl Source {
         }
         if begin > 0 && !all.is_empty() {
             let first = all.remove(0);
-            // A progress bar can be a single line of many megabytes.
+            // No complete line was found. This happens with a progress bar, which can be a single
+            // line of many megabytes.
             if all.is_empty() && self.rest.is_empty() {
                 all.push(format!("\u{2026}{}", end_of(&first, LINE_END)));
             }
@@ -103,7 +105,8 @@ impl Source {
         self.has_more = part.length > 0 && part.offset + part.length < part.size;
         let mut text = part.text.as_str();
         if part.offset > self.offset {
-            // The lines on both sides of the gap are incomplete.
+            // Output was deleted between two reads, so the lines on both sides of the gap are
+            // incomplete.
             let start = text.find('\n').map_or(0, |end| end + 1);
             let parts = std::mem::take(&mut self.rest).len() + start;
             self.missed = part.offset - self.offset + parts as u64;

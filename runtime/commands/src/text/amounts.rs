@@ -1,4 +1,4 @@
-//! Amounts of resources, as short as a column of a table needs them.
+//! Formats resource amounts compactly, for table columns.
 
 use tepui_page::model::Amounts;
 use tepui_page::text::{self, cpus};
@@ -13,7 +13,8 @@ pub fn counted(number: usize, things: &str) -> String {
     text::counted(number, things.strip_suffix('s').unwrap_or(things))
 }
 
-/// Thousandths of MiB in the unit that needs the fewest digits, as in `1.5G`.
+/// Formats an amount given in thousandths of a MiB, in the unit that needs the fewest digits, as in
+/// `1.5G`.
 pub fn mib(milli: i64) -> String {
     match milli {
         ..=0 => "0".to_string(),

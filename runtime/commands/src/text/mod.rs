@@ -59,7 +59,7 @@ pub fn width(text: &str) -> usize {
 
 /// Truncates `text` to `columns`, with an ellipsis if anything was removed.
 pub fn cut(text: &str, columns: usize) -> Cow<'_, str> {
-    // Fast path: a string is never wider than its length in bytes.
+    // Fast path: the length in bytes is an upper bound on the width in columns.
     if text.len() <= columns {
         return Cow::Borrowed(text);
     }

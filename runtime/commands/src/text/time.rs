@@ -1,8 +1,8 @@
-//! Times, in UTC. Ages are short, because most columns have one.
+//! Formats times, in UTC. Ages use a compact format, because most tables have an age column.
 
 use tepui_page::time::{DAY, HOUR, MINUTE, Moment, SECOND};
 
-/// A length of time in its largest unit, as in `40s`, `6m`, `3h`, `12d`.
+/// Formats a duration in its largest unit, as in `40s`, `6m`, `3h` or `12d`.
 pub fn age(millis: u64) -> String {
     match millis {
         0..MINUTE => format!("{}s", millis / SECOND),
@@ -24,7 +24,8 @@ pub fn day_clock(at: Moment, now: Moment) -> String {
         return at.clock();
     }
     let date = at.near(now);
-    // The date of another year is formatted without a time, so there is none to replace.
+    // Strip the `HH:MM` that `near` appends. A date in another year has no time, and is used as it
+    // is.
     let date = date
         .split_once(':')
         .map_or(&*date, |(day, _)| &day[..day.len() - 3]);

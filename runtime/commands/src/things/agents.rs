@@ -93,7 +93,7 @@ pub const FINDER: &Finder<AgentRow> = &Finder {
     over: "is gone already",
 };
 
-/// Region, zone and attributes.
+/// Formats the agent's region, zone and attributes.
 fn place(agent: &AgentRow) -> String {
     let places = [("region", &agent.region), ("zone", &agent.zone)].into_iter();
     let places = places

@@ -60,7 +60,8 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
     let format = flags.short.output.format();
     let masters: Masters = session.view("masters")?;
     let has_leader = masters.items.iter().any(|row| row.master.leads);
-    // Only a leader is in contact with all masters. Without one, query each master.
+    // Only the leader tracks the state of all masters. If there is no leader, query each master
+    // directly.
     if !has_leader
         && !listing.watch
         && let Some(absence) = leader::overview(session)?.absence

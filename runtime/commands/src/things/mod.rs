@@ -54,13 +54,14 @@ fn named<R: DeserializeOwned>(
     Ok(None)
 }
 
-/// Whether a word is a name or a part of one, not a term of a filter.
+/// Whether an argument is a full or partial name, as opposed to a filter term.
 fn is_name(word: &str) -> bool {
     !word.contains([':', '=', '<', '>', ' ', '"', ',']) && !word.starts_with('-')
 }
 
-/// Builds the filter for a command's arguments. Names of the same kind select all of them: `cart.1
-/// cart.2`. Otherwise each argument narrows the list: `marathon agent-0007`.
+/// Builds the filter for a command's arguments. If they are all names of the same kind, as in
+/// `cart.1 cart.2`, the filter matches any of them. Otherwise each argument narrows the list, as in
+/// `marathon agent-0007`.
 fn words<R: DeserializeOwned>(
     session: &mut Session<'_, '_>,
     finder: &Finder<R>,
@@ -180,7 +181,7 @@ fn release(release: Option<&tepui_page::model::Release>) -> Cell {
     or_dash(release, ToString::to_string)
 }
 
-/// A dash stands for a value that is missing.
+/// Formats a value with `show`, or returns a dash if it is missing.
 fn or_dash<T>(value: Option<T>, show: impl FnOnce(T) -> String) -> Cell {
     value.map_or("-".to_owned(), show).into()
 }

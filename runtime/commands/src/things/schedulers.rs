@@ -91,7 +91,7 @@ pub struct Jobs {
 struct Selection<'a> {
     list: &'static str,
     name: &'a str,
-    /// Further parameters of the list.
+    /// Additional query parameters for the list request.
     filter: String,
     json: bool,
     of: &'a Scheduler,
@@ -208,18 +208,18 @@ fn find<D: DeserializeOwned>(session: &mut Session<'_, '_>, list: &str, name: &s
     })
 }
 
-/// The id of a task of the app with this id.
+/// Returns the id of one of this app's tasks.
 pub fn task_of_app(session: &mut Session<'_, '_>, id: &str) -> Option<String> {
     let view: AppDetail = find(session, "apps", id)?;
     let running = view.instances.into_iter().next().map(|one| {
-        // In a pod, only the containers are tasks.
+        // A pod instance is not a task itself, so use the task of its first container.
         let first = one.service.containers.into_iter().next();
         first.map_or(one.id, |container| container.task_id)
     });
     running.or(view.last_failure.map(|last| last.task_id))
 }
 
-/// The id of the task of the latest attempt of the job with this name.
+/// Returns the task id of this job's latest attempt.
 pub fn task_of_job(session: &mut Session<'_, '_>, name: &str) -> Option<String> {
     let view: JobDetail = find(session, "jobs", name)?;
     let mut runs = view.runs.into_iter().rev().chain(view.history);
@@ -282,7 +282,7 @@ fn lines(texts: impl Iterator<Item = String>) -> String {
     texts.take(SHOWN).collect::<Vec<_>>().join("\n")
 }
 
-/// The parts that are not empty.
+/// Joins the parts that are not empty.
 fn joined(parts: &[&str]) -> String {
     let parts = parts.iter().copied().filter(|part| !part.is_empty());
     parts.collect::<Vec<_>>().join(", ")

@@ -44,7 +44,7 @@ pub struct Flags {
     pub to: To,
 }
 
-/// The longest reason in a list, in columns.
+/// The maximum length of a task's reason in a list, in columns.
 const REASON_MAX: usize = 300;
 
 const COLUMNS: &[Column<TaskRow>] = &[
@@ -183,8 +183,8 @@ pub fn one(
         }
     };
     let mut found = search(session)?;
-    // Require an exact match: `cart.10` must not be chosen for a `cart.1` that only its agent still
-    // has.
+    // Unless the match is exact, search the agents too. Otherwise `cart.10` would be chosen for
+    // `cart.1` if only an agent still has a record of `cart.1`.
     let is_whole = |task: &TaskRow| (FINDER.names)(task).contains(&name);
     let is_sure = match &found {
         Lookup::Nothing => false,
@@ -201,7 +201,8 @@ pub fn one(
             let text = format!("there is no task {} of {}", short(name), short(framework));
             return Err(Failure::missing(text + ": see `tepui tasks`"));
         }
-        // Ids of tasks can contain slashes, names of frameworks rarely do.
+        // Try the name as `FRAMEWORK/TASK`. Split at the first slash, because task ids can contain
+        // slashes but framework names rarely do.
         (Lookup::Nothing, None) => {
             return match name.split_once('/') {
                 Some(("", _)) => Err(nothing("task of an app", "apps", name)),
@@ -226,7 +227,8 @@ pub fn exactly_one(
     let found = match framework {
         None => exact(session, FINDER, name, None)?,
         Some(framework) => {
-            // The name of one framework can be the id of another.
+            // One framework's name can equal another's id. If a framework has this id, match only
+            // by id.
             let filter = term("id", '=', framework);
             let asked = ListRequest::first(&filter, 1);
             let (with_id, _) = first::<FrameworkRow>(session, "frameworks", &asked)?;
@@ -260,7 +262,8 @@ fn has_one_id(tasks: &[TaskRow]) -> bool {
     tasks.iter().all(|task| task.task_id == tasks[0].task_id)
 }
 
-/// The newest of several tasks, if all have the same id. Tells the user how to choose another.
+/// If all these tasks have the same id, returns the newest, and tells the user how to select
+/// another.
 pub fn newest(
     session: &mut Session<'_, '_>,
     tasks: &[TaskRow],

@@ -1,4 +1,4 @@
-//! Keys, from the bytes that terminals send.
+//! Parses key presses from the bytes that a terminal sends.
 
 /// A key press.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,7 +16,8 @@ pub enum Key {
     Interrupt,
 }
 
-/// Parses the keys in one read from the terminal. Unused escape sequences are skipped.
+/// Parses the key presses in one read from the terminal. Escape sequences that `tepui top` does not
+/// use are skipped.
 pub fn keys(bytes: &[u8]) -> Vec<Key> {
     let text = String::from_utf8_lossy(bytes);
     let mut keys = Vec::new();

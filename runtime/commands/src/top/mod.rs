@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tepui_page::view::Overview;
 
-/// How often the cluster is asked whether something has changed.
+/// The interval at which the cluster is polled for changes.
 const PAUSE: Duration = Duration::from_secs(2);
 
 /// Switches to the alternate screen and hides the cursor. The original screen is restored on exit.
@@ -42,7 +42,7 @@ struct Top {
     filter: String,
     /// The filter that is being typed.
     typed: Option<String>,
-    /// The chosen row.
+    /// The index of the selected row.
     at: usize,
     /// The first row that is shown.
     from: usize,
@@ -84,7 +84,7 @@ pub fn run(session: &mut Session<'_, '_>) -> Result<(), Failure> {
     let done = written
         .map_err(Failure::from)
         .and_then(|()| top.watch(session));
-    // The terminal must be usable again in any case.
+    // Restore the terminal, whether or not the command failed.
     let _ = write!(session.around.out, "{LEAVE}");
     let _ = session.around.out.flush();
     session.around.world.take_terminal(false);
@@ -194,7 +194,8 @@ impl Top {
             (None, "") => toned(&cut(KEYS, columns), Tone::Quiet, has_colour).into_owned(),
             (None, message) => plain(&cut(message, columns)).into_owned(),
         });
-        // Each line is cleared after its text, so that nothing flickers.
+        // Overwrite each line and clear only the rest of it. Clearing the whole screen would
+        // flicker.
         let text = lines.join("\x1b[K\r\n");
         write!(session.around.out, "\x1b[H{text}\x1b[K")?;
         Ok(session.around.out.flush()?)
@@ -296,7 +297,7 @@ impl Top {
     }
 }
 
-/// A line without colours.
+/// Removes the colour codes from a line.
 fn bare(line: &str) -> String {
     let mut parts = line.split("\x1b[");
     let mut text = parts.next().unwrap_or_default().to_string();

@@ -36,7 +36,7 @@ pub trait Pane {
     /// Returns the details of a row.
     fn open(&self, session: &mut Session<'_, '_>, at: usize) -> Result<Vec<String>, Failure>;
 
-    /// The output of a row, if it has any.
+    /// Returns the log output of the task in row `at`. Other kinds of rows have none.
     fn output(&self, session: &mut Session<'_, '_>, at: usize) -> Result<Vec<String>, Failure>;
 }
 

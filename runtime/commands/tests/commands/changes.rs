@@ -1,4 +1,5 @@
-//! Which things a change is about, and how commands are written for pasting.
+//! Tests which objects a change applies to, and that suggested commands are safe to paste into a
+//! shell.
 
 use crate::world::Place;
 use tepui_page::model::{AgentState, Cluster, FrameworkState, Task};
@@ -38,7 +39,7 @@ fn the_same_change_again_leaves_other_things_alone() {
     assert_eq!((ran.code, place.fake.acts.len()), (3, 1), "{}", ran.errors);
     assert!(ran.errors.contains("agent d3f1-S1 (node-1, gone"));
     assert!(ran.errors.contains("is gone already"), "{}", ran.errors);
-    // The leader forgets agents after a while.
+    // The leader eventually removes an agent from its list. Simulate that.
     place.fake.cluster.remove_agent("d3f1-S1");
     let ran = place.run(&words);
     assert_eq!((ran.code, place.fake.acts.len()), (3, 1), "{}", ran.errors);
@@ -104,7 +105,8 @@ fn an_id_wins_over_the_same_name_of_another() {
     );
     let shown = place.run(&["frameworks", "d3f1-0000"]);
     assert!(shown.out.starts_with("marathon: "), "{}", shown.out);
-    // The name still does not match after the framework with that id has finished.
+    // Even after the framework with this id has finished, the id must not select the other
+    // framework that uses it as a name.
     let mut ended = place
         .fake
         .cluster

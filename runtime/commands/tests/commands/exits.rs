@@ -37,7 +37,7 @@ fn exit_codes_say_what_happened() {
         (&["metrics", "no-such-metric"], 3),
         (&["context", "use", "no-such-context"], 3),
         (&["status", "--context", "no-such-context"], 3),
-        // No terminal can answer the question.
+        // Refused, because there is no terminal on which to confirm the change.
         (&["kill", "cart.206"], 5),
         (&["drain", "agent-0001"], 5),
         (&["kill", "cart.206", "--dry-run"], 0),
@@ -65,7 +65,7 @@ fn exit_codes_say_what_happened() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// A command of every kind that asks a master.
+/// One example of each command that queries a master.
 const ALL: &[&[&str]] = &[
     &["status"],
     &["tasks"],
@@ -112,7 +112,7 @@ fn no_master_is_exit_code_4() {
 
 #[test]
 fn what_is_not_allowed_is_exit_code_5() {
-    // Mesos' own endpoints have separate permissions.
+    // Skip the commands that call Mesos' own endpoints, because those have separate permissions.
     let ours = ALL
         .iter()
         .filter(|words| !["metrics", "api"].contains(&words[0]));
@@ -125,7 +125,7 @@ fn what_is_not_allowed_is_exit_code_5() {
     }
 }
 
-/// A pipe whose reader leaves after some bytes.
+/// A pipe whose reader closes it after this many bytes.
 struct Closing(usize);
 
 impl Write for Closing {

@@ -1,11 +1,11 @@
-//! The form of the output: terminals of any width, pipes, JSON, and names that try to break it.
+//! Tests output formatting: terminals of any width, pipes, JSON, and malicious names.
 
 use crate::world::Place;
 use serde_json::Value;
 use tepui_commands::Screen;
 use tepui_page::sample::Size;
 
-/// Commands with names, labels, messages or output of tasks.
+/// Commands that print untrusted names, labels, messages or task output.
 const SHOWN: &[&[&str]] = &[
     &["status"],
     &["tasks"],
@@ -41,7 +41,7 @@ fn names_cannot_control_the_terminal() {
         assert_eq!(text.chars().find(|c| is_harmful(*c)), None, "{words:?}");
         assert!(text.len() < most, "{words:?}: {} bytes", text.len());
     };
-    // A pipe receives untruncated values, which take long to check.
+    // Limit the rows, because a pipe receives untruncated values, which are slow to check.
     check(&mut place, &["tasks", "--limit", "20"], usize::MAX);
     place.screen = Some(Screen {
         columns: 100,
@@ -100,7 +100,8 @@ fn a_pipe_receives_all_rows_and_whole_ids() {
 #[test]
 fn tables_fit_into_the_terminal() {
     for list in ["tasks", "agents", "frameworks", "roles", "offers", "search"] {
-        // Below 80 columns, tables stay as for 80, and the terminal breaks their lines.
+        // On a terminal narrower than 80 columns, tables are still laid out for 80, and the
+        // terminal wraps their lines.
         for (size, columns, widest) in [
             (Size::Small, 20, 80),
             (Size::Hostile, 80, 80),
@@ -121,7 +122,8 @@ fn tables_fit_into_the_terminal() {
     }
 }
 
-/// How many columns the characters of the made-up names need.
+/// The width of a line in terminal columns. It only needs to handle the characters in the sample
+/// names.
 fn width(line: &str) -> usize {
     let widths = line.chars().map(|c| match c {
         '\u{300}'..='\u{36f}' => 0,

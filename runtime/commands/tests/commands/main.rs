@@ -1,4 +1,4 @@
-//! Runs the commands against made-up clusters, without a network.
+//! Runs the commands against sample clusters, without a network.
 
 mod changes;
 mod exits;

@@ -1,4 +1,4 @@
-//! How things are found by a part of their names.
+//! Tests how objects are found by partial names.
 
 use crate::world::Place;
 use tepui_page::model::{Status, TaskState};
@@ -7,7 +7,7 @@ use tepui_page::sample::{NOW, Size};
 #[test]
 fn whole_names_win_over_parts() {
     let mut place = Place::new(Size::Small);
-    // `cart.206` and `d3f1-S1` are parts of other ids.
+    // An exact match must win, although `cart.206` and `d3f1-S1` are also substrings of other ids.
     let ran = place.run(&["kill", "cart.206", "--yes"]);
     assert_eq!((ran.code, &*ran.errors), (0, ""));
     place.run(&["deactivate", "d3f1-S1", "--yes"]);
@@ -46,7 +46,7 @@ fn frameworks_tell_apart_tasks_with_the_same_id() {
     );
 }
 
-/// Two frameworks with a task of the same id. The one of `spark` has failed.
+/// Two frameworks that each have a task with the same id. The task of `spark` has failed.
 fn with_equal_ids() -> Place {
     let mut place = Place::new(Size::Small);
     let tasks = place.fake.cluster.tasks();
@@ -109,7 +109,7 @@ fn lists_show_the_first_line_of_a_message_and_details_show_all() {
     let mut place = with_equal_ids();
     let list = place.run(&["tasks", "--state", "failed", "--framework", "spark"]);
     assert!(list.out.contains("no such user\n"), "{}", list.out);
-    // With one task of this id left, its name shows everything.
+    // Once only one task has this id, the command shows that task's details.
     let live = place.fake.cluster.tasks().get("d3f1-0000", "cart.206");
     let id = live.expect("it is there").id.clone();
     place.fake.cluster.remove_task("d3f1-0000", &id);
@@ -133,7 +133,7 @@ fn several_names_mean_all_that_they_name() {
     assert_eq!(count(&["tasks", "cart.206", "images.0"]), (0, 2));
     assert_eq!(count(&["agents", "S1", "S2"]), (0, 2));
     assert_eq!(count(&["frameworks", "spark", "marathon"]), (0, 2));
-    // These are of different kinds, so that both must hold.
+    // A framework name and an agent name are of different kinds, so a task must match both.
     assert_eq!(count(&["tasks", "marathon", "agent-0007"]), (0, 4));
     assert_eq!(count(&["tasks", "cart.206", "no-such-task"]), (3, 0));
 }

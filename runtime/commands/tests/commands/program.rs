@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use tepui_page::sample::Size;
 
-/// A place with an empty directory for settings.
+/// A test environment with an empty settings directory.
 fn place() -> (Place, tempfile::TempDir) {
     let directory = tempfile::tempdir().expect("a directory for the test");
     let mut place = Place::new(Size::Small);
@@ -139,7 +139,8 @@ fn words_are_completed_with_names_from_the_cluster() {
 #[test]
 fn completion_asks_the_masters_of_the_environment() {
     if std::env::var_os("TEPUI_MASTER").is_none() {
-        // Variables of this process would change the other tests.
+        // Rerun this test in a child process, because setting the variable in this process would
+        // affect other tests.
         let test = std::env::current_exe().expect("the path of this test");
         let name = "program::completion_asks_the_masters_of_the_environment";
         let ran = Command::new(test)
@@ -170,7 +171,7 @@ fn hostile_names_are_not_completed() {
     assert_eq!(ran.out.chars().find(|c| !is_harmless(*c)), None);
 }
 
-/// The program of the directory `examples`, which is built with the tests.
+/// The path of the `offline` example, which is built together with the tests.
 fn program() -> PathBuf {
     let test = std::env::current_exe().expect("the path of this test");
     let target = test.ancestors().nth(2).expect("the directory of the build");

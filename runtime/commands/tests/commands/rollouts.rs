@@ -1,4 +1,4 @@
-//! How commands end after a deployment, and files with several definitions.
+//! Tests how commands exit after a deployment, and files with several definitions.
 
 use crate::schedulers::edited;
 use crate::world::Place;
@@ -6,7 +6,7 @@ use serde_json::json;
 use tepui_page::sample::Size;
 use tepui_page::schedulers::{Call, Reply};
 
-/// `/shop/web`, where every deployment fails with `outcome`.
+/// Responds as a scheduler on which every deployment of `/shop/web` fails with `outcome`.
 fn ended(call: &Call, outcome: &str, successor: &str) -> Reply {
     let failed_deployment = json!({
         "deploymentId": "d-2", "outcome": outcome, "reason": "no progress", "isCurrent": true,

@@ -4,7 +4,7 @@ use crate::world::Place;
 use tepui_page::sample::{self, Size};
 use tepui_page::schedulers::{Call, Reply};
 
-/// The made-up answer, with one text replaced.
+/// The sample response, with `from` replaced by `to`.
 pub fn edited(call: &Call, from: &str, to: &str) -> Reply {
     let reply = sample::reply(call);
     let body = String::from_utf8_lossy(&reply.body)
@@ -17,7 +17,7 @@ pub fn edited(call: &Call, from: &str, to: &str) -> Reply {
 fn a_deployment_that_does_not_move_is_explained_after_three_seconds() {
     for (timeout, is_explained) in [("2s", false), ("10s", true)] {
         let mut place = Place::new(Size::Small);
-        // The change becomes the deployment that never ends.
+        // Make the change return `d-1`, the sample deployment that never finishes.
         place.fake.scheduler = |call| edited(call, "d-2", "d-1");
         let ran = place.run(&["restart", "/shop/web", "--yes", "--timeout", timeout]);
         assert_eq!(ran.code, 124, "{}", ran.errors);
@@ -73,7 +73,7 @@ fn a_file_is_an_app_a_group_or_a_job() {
             0,
             "POST /scheduler/jobs [",
         ),
-        // What exists is not replaced without a question.
+        // An existing app is not replaced without confirmation.
         (r#"{"id":"shop/web","cmd":"x"}"#, 5, ""),
         (r#"{"id":"new","cpus":"x"}"#, 1, ""),
         ("[]", 2, ""),

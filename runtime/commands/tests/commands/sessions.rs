@@ -1,11 +1,12 @@
-//! Sessions are text files with commands and their output, as an operator sees them. The test
-//! compares the output with the current one. The files also document the commands.
+//! A session is a text file with commands and their output, as an operator would see them. The test
+//! runs the commands and compares their output with the file. The files also serve as
+//! documentation.
 //!
-//! A command line begins with `$`, and its output ends at an empty line. Lines of standard error
-//! begin with `!`, and an exit code other than 0 stands at the end. `%` sets the made-up cluster,
-//! the width of the terminal, or what the user types. Lines that begin with `#` are comments.
-//! `TEPUI_REWRITE=1 cargo test -p tepui-commands --test commands` replaces the output by the
-//! current one.
+//! A command line starts with `$`, and its output ends at an empty line. Lines on standard error
+//! start with `!`, and a nonzero exit code comes last. A line that starts with `%` sets the sample
+//! cluster, the terminal width, or the user's input. Lines that start with `#` are comments.
+//! `TEPUI_REWRITE=1 cargo test -p tepui-commands --test commands` updates the files with the
+//! current output.
 
 use crate::world::Place;
 use std::fs;
@@ -13,7 +14,7 @@ use std::path::Path;
 use tepui_commands::Screen;
 use tepui_page::sample::Size;
 
-/// Changes what the next commands run in.
+/// Applies a `%` line, which changes the environment of the following commands.
 fn set(place: &mut Place, line: &str) {
     let (name, value) = line.split_once(' ').unwrap_or((line, ""));
     match (name, value) {
@@ -34,7 +35,7 @@ fn set(place: &mut Place, line: &str) {
     }
 }
 
-/// Splits a command line as a shell does, as far as the sessions need it.
+/// Splits a command line like a shell. It supports only the syntax that the session files use.
 fn words(line: &str) -> Vec<String> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;

@@ -1,4 +1,4 @@
-//! `tepui top`, by what it draws after each key.
+//! Tests `tepui top` by checking the screen after key presses.
 
 use crate::world::Place;
 use std::collections::VecDeque;

@@ -227,7 +227,7 @@ fn events_are_followed_without_gaps_or_repetitions() {
 
 #[test]
 fn events_of_today_can_end_in_the_future() {
-    // It is 14:07.
+    // The current time in the sample cluster is 14:07, so 23:30 is in the future.
     let mut place = Place::new(Size::Small);
     let count = |ran: crate::world::Ran| ran.out.lines().count();
     let all = count(place.run(&["events", "--since", "11:00"]));

@@ -1,4 +1,4 @@
-//! A cluster that answers in the same process.
+//! A fake cluster that handles the commands' requests within the test process.
 
 use clap::{Args, CommandFactory, Parser, Subcommand};
 use std::collections::VecDeque;
@@ -16,7 +16,7 @@ use tepui_page::view::{Cause, Remedy, Stops, Why, WhyQuestion};
 use tepui_page::{Answer, Entry, Given, Need, Part, Text, answer};
 use tepui_page::{sample, schedulers};
 
-/// The command line of the real program, as far as this package has it.
+/// The part of the real program's command line that this package defines.
 #[derive(Debug, Parser)]
 #[command(name = "tepui", max_term_width = 100, after_long_help = EXIT_CODES)]
 pub struct Program {
@@ -32,7 +32,8 @@ enum Commands {
     Daily(Command),
 }
 
-/// The real program has subcommands here, with flags of the same names.
+/// Mirrors the real program's `masters` command, whose subcommands have flags with the same names
+/// as the command's own.
 #[derive(Debug, Args)]
 struct Masters {
     #[command(subcommand)]
@@ -63,16 +64,17 @@ pub type Change = fn(&mut Cluster);
 pub struct Fake {
     pub cluster: Cluster,
     pub now: Moment,
-    /// What the user types.
+    /// The user's answers to prompts.
     pub answers: VecDeque<String>,
-    /// What happens, one after another, each time that a command waits for the stream.
+    /// The pending changes to the cluster. The next one is applied each time a command waits on the
+    /// event stream.
     pub changes: VecDeque<Change>,
-    /// Everything that was changed, as JSON.
+    /// The changes that commands have applied, as JSON.
     pub acts: Vec<String>,
-    /// The questions that the user saw.
+    /// The prompts that were shown to the user.
     pub asked: String,
     pub policy: &'static dyn Policy,
-    /// How often the next requests find no master.
+    /// The number of upcoming requests that no master responds to.
     pub silent: usize,
     /// Masters that never answer.
     pub dead: &'static [&'static str],
@@ -82,16 +84,16 @@ pub struct Fake {
     pub output: String,
     /// Whether tasks have files.
     pub has_files: bool,
-    /// What happens while a command sleeps, with the number of the pause.
+    /// A hook that runs whenever a command sleeps. It receives the number of the sleep.
     pub on_sleep: Option<fn(&mut Fake, usize)>,
     pub sleeps: usize,
     /// How the schedulers of apps and jobs answer.
     pub scheduler: fn(&schedulers::Call) -> schedulers::Reply,
-    /// What the user types into the whole terminal, if there is one.
+    /// The key presses to deliver in raw mode, as for `tepui top`. `None` if there is no terminal.
     pub keys: Option<VecDeque<Vec<u8>>>,
 }
 
-/// The file that every task has.
+/// The default content of every task's output file.
 const OUTPUT: &str = "starting\nlistening on 31007\n\x1b[31mred\x1b[0m alert\n";
 
 impl Fake {
@@ -163,7 +165,7 @@ impl Fake {
     }
 }
 
-/// A stream in which nothing comes until its time is over.
+/// A stream that delivers nothing until it times out.
 struct Silence;
 
 impl Read for Silence {
@@ -286,7 +288,7 @@ impl World for Fake {
                 caller: &Caller::default(),
                 policy: self.policy,
                 given: given.as_ref(),
-                // The sample has no export.
+                // The sample cluster has no export, so the capacity check returns no verdict.
                 room: Some(&tepui_page::act::RoomAnswer::default()),
             };
             let need = match answer(&self.cluster, &request) {
@@ -332,7 +334,7 @@ impl World for Fake {
     }
 }
 
-/// Where a command of a test runs.
+/// The environment in which a test runs commands.
 pub struct Place {
     pub fake: Fake,
     pub screen: Option<Screen>,

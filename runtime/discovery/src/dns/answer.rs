@@ -8,8 +8,8 @@ use std::net::IpAddr;
 /// The types of queries that transfer a whole zone.
 const TRANSFERS: [u16; 2] = [251, 252];
 
-/// Fills in `response`. `turn` decides which record comes first, because many clients use only
-/// that one. `local` is the address that has received the query.
+/// Fills in `response`. `turn` rotates the records, to spread the load of the many clients that use
+/// only the first record. `local` is the address that received the query.
 pub fn answer(
     zone: &Zone,
     query: &Query,

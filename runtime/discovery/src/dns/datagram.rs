@@ -28,7 +28,8 @@ struct Control {
     data: [u8; 20],
 }
 
-// The kernel aligns the data to a word, and expects it right after the header then.
+// The kernel aligns a control message's data to a word. If the header's size is a multiple of a
+// word, the data follows it without padding, as `Control` assumes.
 const _: () = assert!(size_of::<cmsghdr>().is_multiple_of(size_of::<usize>()));
 
 impl ReturnPath {
@@ -41,7 +42,8 @@ impl ReturnPath {
         }
     }
 
-    /// Lets the routes choose the reply's interface: it may differ from that of the query.
+    /// Clears the interface, so that the routing table selects one for the reply. The reply may
+    /// need another interface than the query arrived on.
     fn forget_interface(&mut self) {
         match (self.local.header.cmsg_level, self.local_address()) {
             // A link-local address is only valid on its own interface.

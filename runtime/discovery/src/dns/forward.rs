@@ -17,8 +17,8 @@ use tokio::time::{sleep, timeout};
 
 /// The timeout for one resolver. Clients usually wait five seconds in total.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// A resolver that answers no query for this long is probed. It counts as unresponsive if the probe
-/// takes as long.
+/// A resolver that answers no query for this long is sent a probe. It counts as unresponsive if the
+/// probe also gets no answer for this long.
 const SILENCE: Duration = Duration::from_millis(500);
 /// A query for the root's name servers, without recursion. A resolver answers or refuses it without
 /// waiting for another server.
@@ -49,8 +49,9 @@ pub async fn forward(
         .partition(|resolver| resolver.health.lock().is_silent);
     let mut failure = None;
     for resolver in alive.into_iter().chain(silent) {
-        // Probe before skipping the resolver: only this name may be slow, or one datagram may be
-        // lost. Skipping it would hide the names that the others lack.
+        // Send a probe before marking the resolver as unresponsive: perhaps only this name is slow,
+        // or one datagram was lost. Skipping a working resolver would hide the names that only it
+        // can resolve.
         let suspect = |health: &mut Health| {
             if !std::mem::replace(&mut health.is_probed, true) {
                 tokio::spawn(Arc::clone(resolver).probe(health.answers));
@@ -72,14 +73,15 @@ impl Resolver {
         Arc::new(Resolver { address, health })
     }
 
-    /// Sends probes until this resolver has sent more than `answers` answers.
+    /// Sends probes until the resolver responds to any query, that is, until its count of answers
+    /// exceeds `answers`.
     async fn probe(self: Arc<Resolver>, answers: u64) {
         let query = Query::parse(&PROBE).expect("the probe is a valid query");
         while self.health.lock().answers == answers {
             let next = sleep(TIMEOUT);
             let demote = |health: &mut Health| health.is_silent = true;
             let response = self.ask(&query, &PROBE, Transport::Udp, demote).await;
-            // A closed port fails at once.
+            // A probe to a closed port fails immediately, so wait before sending the next one.
             if response.is_none() {
                 next.await;
             }

@@ -4,8 +4,8 @@ use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
 pub const LABEL_BYTES_MAX: usize = 63;
 
-/// One label by RFC 1123. Dots and underscores become hyphens, and other signs are dropped. The
-/// result may be empty.
+/// Converts a name to one DNS label by RFC 1123. Dots and underscores become hyphens, and other
+/// special characters are dropped. The result may be empty.
 pub fn label(name: &str) -> String {
     let convert = |letter: char| match letter {
         '-' | '.' | '_' => Some('-'),
@@ -33,7 +33,7 @@ pub fn of_task(name: &str, task_id: &str, agent_id: &str) -> String {
     let hash: String = (0..5).map(letter).collect();
     let agent = label(agent_id.rsplit('-').next().unwrap_or_default());
     let end = format!("-{hash}-{}", &agent[..agent.len().min(20)]);
-    // A long name is shortened, because the end distinguishes the tasks.
+    // Truncate the name rather than the suffix, because the suffix distinguishes the tasks.
     let start = &name[..name.len().min(LABEL_BYTES_MAX - end.len())];
     label(&format!("{start}{end}"))
 }

@@ -59,8 +59,9 @@ impl Server {
         let code = match query.error {
             Some(code) => code,
             None if zone.covers(&query.name) => {
-                // With a counter, clients that send A and AAAA in pairs would always receive the
-                // same one of two addresses first.
+                // Rotate the records randomly. With a counter, a client that sends A and AAAA
+                // queries in pairs would always get the same first address for a name with two
+                // addresses.
                 let turn = RandomState::new().hash_one(()) as usize;
                 answer(&zone, &query, local, turn, &mut response)
             }

@@ -15,7 +15,8 @@ pub const INTERNET: u16 = 1;
 
 const HEADER_BYTES: usize = 12;
 const OPT_BYTES: usize = 11;
-/// Larger datagrams may be fragmented, and fragments are often dropped.
+/// The maximum size of a UDP response. Larger datagrams may be fragmented, and fragments are often
+/// dropped.
 const UDP_BYTES_MAX: u16 = 1232;
 const UDP_BYTES_PLAIN: u16 = 512;
 
@@ -115,7 +116,8 @@ impl Query {
         let all = *bytes;
         (self.name, self.kind, self.class) = (name(bytes)?, word(bytes)?, word(bytes)?);
         self.question = all[..all.len() - bytes.len()].to_vec();
-        // The record of EDNS has the empty name, and comes before a signature.
+        // Look for an EDNS record only as the first additional record: it has the empty name, and
+        // precedes any signature record.
         if (answers, authorities) != (0, 0) || additionals == 0 || bytes.split_off_first()? != &0 {
             return Some(());
         }
@@ -164,7 +166,7 @@ pub enum Data<'a> {
     Address(IpAddr),
     Service(&'a str, u16),
     NameServer(&'a str),
-    /// The name server, and the serial number.
+    /// An SOA record: the name server, and the serial number.
     Start(&'a str, u32),
 }
 

@@ -26,8 +26,8 @@ pub struct Records {
 pub struct Zone {
     pub settings: Settings,
     pub serial: u32,
-    /// Every ancestor of a name is listed too. Resolvers take a name that does not exist as proof
-    /// that none exists below it (RFC 8020).
+    /// The records by name. Every ancestor of a name is listed too, because resolvers treat
+    /// NXDOMAIN for a name as proof that no names exist below it (RFC 8020).
     names: HashMap<String, Records>,
 }
 
@@ -168,7 +168,8 @@ impl Zone {
         }
     }
 
-    /// `targets` are the task's name for this port, and the name of its agent.
+    /// Adds the SRV records of one port. `targets` are the task's DNS name for this port, and the
+    /// DNS name of its agent.
     fn add_port(&mut self, alias: &str, framework: &str, port: &Port, targets: (&str, &str)) {
         for (protocol, applies) in [("tcp", port.is_tcp), ("udp", port.is_udp)] {
             if !applies {
@@ -194,8 +195,9 @@ fn is_reserved(name: &str) -> bool {
     matches!(name, "leader" | "slave" | "ns1") || stem == "master"
 }
 
-/// A container whose ports are all mapped to the host is reached through the host. Its own address
-/// is on a bridge that other hosts have no route to.
+/// Whether DNS returns the container's own address for this task. A container whose ports are all
+/// mapped to the host is reached through the host instead, because its own address is on a bridge
+/// that other hosts have no route to.
 fn uses_container_address(task: &Task) -> bool {
     let has_inner_port = task.ports.iter().any(|port| port.is_in_container);
     !task.addresses.is_empty() && (has_inner_port || task.ports.is_empty())

@@ -48,7 +48,8 @@ impl Account {
     /// capabilities, or if its user namespace lacks the IDs. HAProxy would then exit.
     fn can_be_assumed(&self) -> bool {
         let (user, group) = self.ids;
-        // The ids are changed first, so it does not matter whether the program exists.
+        // The child switches its user and group before it executes the program, so the test works
+        // even if `/bin/true` does not exist.
         let tried = Command::new("/bin/true").uid(user).gid(group).status();
         !tried.is_err_and(|error| matches!(error.raw_os_error(), Some(EPERM | EINVAL)))
     }
@@ -56,8 +57,9 @@ impl Account {
 
 fn choose(is_child: bool, named: impl Fn(&str) -> Option<Account>) -> Option<Account> {
     let usual = named("haproxy");
-    // Without that user here, HAProxy runs elsewhere. Its official image starts it as its own user,
-    // which cannot become `nobody`.
+    // Do not fall back to `nobody` if another program starts HAProxy. If this host has no `haproxy`
+    // user, HAProxy runs elsewhere, and its official image starts it as its own user, which cannot
+    // switch to `nobody`.
     if !is_child {
         return usual;
     }
@@ -86,7 +88,8 @@ mod tests {
         let named = |name: &str| Account::named(name).ok().filter(|_| name == "nobody");
         assert_eq!(choose(true, named).unwrap().user, "nobody");
         assert!(choose(false, named).is_none());
-        // Each thread has its own capabilities.
+        // Drop the capability in a separate thread. Capabilities are per thread, so other tests are
+        // not affected.
         let restricted = std::thread::spawn(move || {
             let mut own = capabilities(None).unwrap();
             own.effective.remove(CapabilitySet::SETUID);

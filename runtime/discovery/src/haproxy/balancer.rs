@@ -62,8 +62,8 @@ impl Balancer {
         }
     }
 
-    /// Starts HAProxy with the existing file if it does not run, or takes over one that does.
-    /// Returns false if it does not run afterwards.
+    /// Starts HAProxy with the existing configuration file, or adopts an HAProxy that is already
+    /// running. Returns false if HAProxy is not running afterwards.
     pub async fn keep_running(&mut self) -> bool {
         let Reload::Own(process) = &mut self.reload else {
             return true;
@@ -75,8 +75,8 @@ impl Balancer {
         let is_loaded = text.is_some() && process.load().await.is_ok();
         let is_running = is_loaded || process.is_running().await;
         // After a failed reload, for example because of an invalid certificate, HAProxy keeps
-        // running and keeps its ports. No rendered configuration has the added line, so `apply`
-        // retries.
+        // running and keeps its ports. Append a marker line, so that `loaded` differs from every
+        // rendered configuration and `apply` tries again.
         let mark = if is_loaded { "" } else { "\n# not loaded" };
         self.loaded = if is_running {
             text.map(|text| text + mark)
@@ -127,7 +127,7 @@ impl Balancer {
         self.lacks_port || self.certificates.as_ref().is_some_and(Certificates::is_due)
     }
 
-    /// The model with its certificates and sockets.
+    /// Builds the template's data for a snapshot, including the certificates and sockets.
     async fn complete(&mut self, snapshot: &Snapshot) -> Result<Model, String> {
         let mut model = self.model(snapshot);
         match &mut self.certificates {
@@ -150,8 +150,9 @@ impl Balancer {
     }
 
     fn model(&mut self, snapshot: &Snapshot) -> Model {
-        // One port that cannot be bound would make every reload fail. The ports of another
-        // program's HAProxy are unknown, so they are not tested.
+        // Test whether ports can be bound, because a single unavailable port would make every
+        // reload fail. Skip the test if another program manages HAProxy: the ports that such an
+        // HAProxy already holds are unknown.
         let is_own = matches!(self.reload, Reload::Own(_));
         let bound: BTreeSet<u16> = self
             .loaded

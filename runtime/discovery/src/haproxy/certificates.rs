@@ -1,7 +1,8 @@
-//! Chooses the certificate of each host name, and keeps HAProxy's files of them in `OUTPUT.tls`.
+//! Chooses the certificate for each host name, and stores the certificate files for HAProxy in
+//! `OUTPUT.tls`.
 //!
-//! Files are named after their content. So a new certificate changes the configuration, and the
-//! files of the running one stay valid until the new one is loaded.
+//! Files are named after a digest of their content. So a new certificate changes the configuration,
+//! and the files of the running configuration stay valid until the new configuration is loaded.
 
 use super::file::{self, beside, digest};
 use super::labels::is_word;
@@ -21,7 +22,7 @@ use tokio::process::Command;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-/// The file with [`Certificates::served`], for the next process.
+/// The file in which [`Certificates::served`] is saved, so that it survives a restart.
 const SERVED: &str = "served.json";
 /// How often everything is checked again, because certificates become valid or expire, and disks
 /// recover.
@@ -31,7 +32,8 @@ const RECHECK: Duration = Duration::from_secs(60);
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 struct Served {
     app: String,
-    /// The secret that `app` names now. The file may be from an earlier one.
+    /// The secret that `app` currently names. The served file may still come from a secret that the
+    /// app named earlier.
     secret: String,
     file: String,
 }
@@ -43,7 +45,7 @@ pub struct Certificates {
     secrets: watch::Receiver<Secrets>,
     /// The served certificates, by host name.
     served: BTreeMap<String, Served>,
-    /// Whether HAProxy accepts a file, by its name.
+    /// The result of HAProxy's validation of each certificate file, by file name.
     checked: BTreeMap<String, Result<(), String>>,
     checked_at: Instant,
     /// The files that the latest configuration needs.
@@ -77,8 +79,9 @@ impl Certificates {
         is_old || self.secrets.has_changed().unwrap_or(false)
     }
 
-    /// Adds HTTPS to `model`, and a warning for each problem. Unless it `waits`, secrets that were
-    /// not read yet make [`Self::is_due`] true later: a slow master must not delay other changes.
+    /// Adds HTTPS to `model`, and a warning for each problem. If `waits` is false, this does not
+    /// wait for secrets that have not been read yet, so that a slow master does not delay other
+    /// changes. [`Self::is_due`] becomes true once they arrive.
     pub(crate) async fn add_to(
         &mut self,
         model: &mut Model,
@@ -172,8 +175,8 @@ impl Certificates {
         })
     }
 
-    /// Writes the `crt-list`, and returns its path. Each line names its host, so that the further
-    /// names in a certificate have no effect.
+    /// Writes the `crt-list`, and returns its path. Each line restricts its certificate to one host
+    /// name, so that any other names in the certificate have no effect.
     fn store(&mut self, served: BTreeMap<String, Served>) -> io::Result<Option<String>> {
         let line = |(host, one): (&String, &Served)| {
             format!("{} {host}\n", self.directory.join(&one.file).display())
@@ -230,10 +233,10 @@ impl Certificates {
     }
 }
 
-/// For each host name, the claim that decides its certificate. The app that had the host name keeps
-/// it. Failing that, an app with the same secret takes over. Otherwise a host name that is claimed
-/// with different secrets gets no certificate, because choosing one could send one team's requests
-/// to another team.
+/// For each host name, selects the claim whose certificate is served. The app that already owns the
+/// host name keeps it. If that app no longer claims it, an app with the same secret takes over.
+/// Otherwise a host name that is claimed with different secrets gets no certificate, because
+/// choosing one could send one team's requests to another team.
 fn owners<'a>(
     claims: &'a [Claim],
     served: &BTreeMap<String, Served>,

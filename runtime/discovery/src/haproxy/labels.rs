@@ -63,7 +63,9 @@ pub fn is_unsupported(labels: &BTreeMap<String, String>, key: &str) -> bool {
         .split_once('_')
         .filter(|(index, _)| index.parse::<u16>().is_ok());
     let has_effect = |(index, suffix)| match suffix {
-        // Definitions for marathon-lb have this label, but no certificate that is known here.
+        // The redirect to HTTPS takes effect only if the port also has a `TLS_SECRET` label.
+        // Definitions written for marathon-lb often have the redirect label alone, because their
+        // certificate was configured elsewhere.
         REDIRECT => labels.contains_key(&format!("HAPROXY_{index}_TLS_SECRET")),
         _ => SUFFIXES.contains(&suffix),
     };

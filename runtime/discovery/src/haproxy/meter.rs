@@ -1,9 +1,9 @@
 //! Reads HAProxy's counters, and reports the traffic of autoscaled apps.
 //!
 //! Each reload starts a worker that counts from zero, while previous workers still handle their
-//! connections. A worker does not exit while a connection to its socket is open. So the meter
-//! connects to each worker before it is replaced, and disconnects only after it has read the final
-//! counts.
+//! connections. A worker does not exit while a connection to its stats socket is open. So the meter
+//! connects to each worker before the worker is replaced, and disconnects only after it has read
+//! the worker's final counts.
 
 use super::file::beside;
 use super::labels::is_word;
@@ -42,7 +42,7 @@ struct Shared {
 pub(super) struct Workers {
     /// The workers, by process ID.
     all: BTreeMap<String, Worker>,
-    /// The time of the last sample. `None` if a count since then may be missing.
+    /// The time of the last sample. `None` if some traffic since then may not have been counted.
     sampled_at: Option<Instant>,
 }
 
@@ -67,7 +67,7 @@ impl Meter {
         }
     }
 
-    /// Adds the socket to a model that needs it.
+    /// Adds the stats socket to `model`, if any of its apps is autoscaled.
     pub fn add_to(&self, model: &mut Model) {
         if (model.services.iter()).all(|service| service.instances_min.is_none()) {
             return;
@@ -132,7 +132,7 @@ async fn report(shared: Arc<Shared>, scheduler: Arc<Scheduler>) {
 }
 
 impl Workers {
-    /// Connects to the current worker, unless it is known.
+    /// Connects to HAProxy's current worker, unless there already is a connection to that worker.
     pub(super) async fn connect(&mut self, socket: &Path) {
         let connected = async {
             let stream = UnixStream::connect(socket).await.ok()?;
@@ -162,7 +162,8 @@ impl Workers {
             match worker.add_to(&mut backends, seconds).await {
                 Some(true) => drop(self.all.insert(pid, worker)),
                 Some(false) => {}
-                // The next sample is skipped too: it may count this worker again from zero.
+                // The worker could not be read. Discard the next sample too: it may reconnect to
+                // this worker, and count all of its past traffic as new.
                 None => self.sampled_at = None,
             }
         }
@@ -185,9 +186,11 @@ impl Worker {
         timeout(ANSWER_TIMEOUT, exchange).await.ok()?
     }
 
-    /// Adds the traffic of the last `seconds`. Returns whether the worker may count more.
+    /// Adds the worker's traffic of the last `seconds` to `sums`. Returns whether the worker's
+    /// counters can still increase, or `None` if they cannot be read.
     async fn add_to(&mut self, sums: &mut BTreeMap<String, Traffic>, seconds: f64) -> Option<bool> {
-        // A worker that is stopping passes further HTTP requests on, and accepts no connections.
+        // A worker that is stopping accepts no new connections, and passes further HTTP requests
+        // on. Its counters can then change only while it has open sessions, which is checked below.
         let mut counts_more = !self.ask("show info\n").await?.contains("\nStopping: 1");
         let backends = self.ask("show stat -1 2 -1\n").await?;
         for line in backends.lines().filter(|line| line.contains(",BACKEND,")) {

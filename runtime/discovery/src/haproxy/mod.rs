@@ -163,11 +163,12 @@ async fn serve(flags: Flags) -> Result<(), String> {
     follow(source, balancer, &name).await
 }
 
-/// The ports on which a template listens even without apps, except those on another address than
-/// `--ip`. HAProxy would share such a port with an app that requests it.
+/// The ports on which a template listens even without apps, except those bound to an address other
+/// than `--ip`. They must be reserved, because HAProxy would otherwise share such a port with an
+/// app that requests it.
 fn template_ports(template: &Template, settings: &Settings) -> BTreeSet<u16> {
     let empty = Model::new(settings, &Snapshot::default(), "", &|_| Ok(()));
-    // An error is reported with the first configuration.
+    // Ignore a template error here. It is reported when the first real configuration is rendered.
     let text = template.render(&empty).unwrap_or_default();
     let overlaps = |ip: Option<IpAddr>| match ip {
         Some(ip) => ip == settings.ip || ip.is_unspecified() || settings.ip.is_unspecified(),
@@ -195,8 +196,9 @@ fn find(program: PathBuf) -> PathBuf {
     found.unwrap_or(program)
 }
 
-/// The name under which this load balancer registers. It is the same after a restart, so that kills
-/// do not wait for the previous process.
+/// The name under which this load balancer registers with `tepui service`. It stays the same after
+/// a restart, so that the scheduler does not delay killing tasks to wait for a confirmation from
+/// the previous process.
 fn name(ip: IpAddr, health_port: u16, output: &Path) -> String {
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let address = SocketAddr::new(ip, health_port);
@@ -211,13 +213,15 @@ fn name(ip: IpAddr, health_port: u16, output: &Path) -> String {
 }
 
 async fn follow(mut source: Source, mut balancer: Balancer, name: &str) -> Result<(), String> {
-    // Register first: kills must also wait while the first configuration is loaded.
+    // Register before loading the first configuration, so that the scheduler already waits for this
+    // load balancer before it kills tasks.
     source.confirm(name, &Catalog::default());
     // Serve the file of an earlier run even if the source is unavailable.
     let is_serving = balancer.keep_running().await;
     let mut snapshot = source.next().await?;
     let mut result = balancer.apply(&snapshot).await;
-    // With nothing to serve, exit on an error: it is probably a mistake in the flags.
+    // If HAProxy is not running at all, exit on an error: the cause is probably a mistake in the
+    // flags.
     if !is_serving {
         result.clone()?;
     }

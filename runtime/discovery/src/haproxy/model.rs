@@ -134,9 +134,9 @@ struct Builder<'a> {
 }
 
 impl Model {
-    /// Builds the model. A problem with one app excludes only that app. `can_listen` tells why an
-    /// address cannot be used. If two apps claim a port or a route, it stays with the app that
-    /// comes first in the `previous` configuration.
+    /// Builds the model. A problem with one app excludes only that app. `can_listen` returns the
+    /// reason if an address cannot be used. If two apps claim the same port or route, it goes to
+    /// the app that comes first in the `previous` configuration.
     pub(crate) fn new(
         settings: &Settings,
         snapshot: &Snapshot,
@@ -178,8 +178,10 @@ impl Model {
                 .get(&*plain_name(app, *index))
                 .copied()
                 .unwrap_or(usize::MAX);
-            // A label must not take the service port of another app. Without a previous
-            // configuration, a host name and its redirect go to the owner of its certificate.
+            // Earlier entries win conflicts. Ports set by a label come last, so that a label cannot
+            // take another app's service port. Next comes the order in the previous configuration.
+            // Without one, apps with a certificate come first, so that they get their host names
+            // and redirects.
             (labels.port.is_some(), rank, labels.secret.is_none())
         });
         for (app, index, labels) in ports {
@@ -194,7 +196,8 @@ impl Model {
         self.warnings.extend(self.claims.iter().map(text));
     }
 
-    /// Serves the claims that name the secret of their host. `certificates` is a `crt-list`.
+    /// Adds the HTTPS routes of those claims whose secret is the one that was chosen for their host
+    /// name. `certificates` is the path of a `crt-list`.
     pub fn serve_https(&mut self, ip: IpAddr, certificates: String, has: impl Fn(&Claim) -> bool) {
         let mut routes = Vec::new();
         let mut seen = BTreeSet::new();
@@ -203,8 +206,8 @@ impl Model {
                 (seen.insert((&claim.host, &claim.route.path))).then(|| claim.route.clone()),
             );
         }
-        // Only warn. Refusing such a path would let any app take it from the app with the
-        // certificate.
+        // Only warn about a path on an HTTPS host whose app lacks the certificate. If such a path
+        // were blocked instead, any app could make it unreachable for the app with the certificate.
         let hosts = BTreeSet::from_iter(seen.iter().map(|(host, _)| *host));
         for Route { host, path, .. } in &self.routes {
             if let (Some(host), Some(text)) = (host, path)
@@ -343,7 +346,7 @@ impl Builder<'_> {
     fn name(&mut self, app: &App, index: usize) -> String {
         let mut name = plain_name(app, index);
         if self.names.contains(&name) {
-            // No other name contains a colon.
+            // Plain names never contain a colon, so this suffix makes the name unique.
             name = format!("{name}:{}", self.names.len());
         }
         self.names.insert(name.clone());
@@ -376,10 +379,12 @@ impl Builder<'_> {
                 backend: backend.to_owned(),
                 redirect: labels.redirects && host.is_some(),
             };
-            // An app that takes the plain route must not take the one with TLS too.
+            // Track HTTPS claims separately from plain routes: an app that wins the plain route
+            // must not get the HTTPS route as well.
             let claim = host.as_ref().zip(labels.secret);
-            // A client leaves a final dot out of its SNI, but not out of its header `Host`. It
-            // would verify the certificate of one app, and then reach this one.
+            // Allow no HTTPS for host names with a trailing dot. Clients omit that dot from the
+            // SNI, but not from the `Host` header, so they would verify another app's certificate
+            // and then reach this app.
             let claim = claim.filter(|(host, _)| !host.ends_with('.'));
             self.model.claims.extend(claim.map(|(host, secret)| Claim {
                 app: app.id.clone(),
@@ -450,12 +455,13 @@ pub fn addresses(snapshot: &Snapshot, app: &App, index: usize) -> Vec<SocketAddr
     let healthy = app.tasks.iter().filter(|task| task.is_healthy);
     let addresses: BTreeSet<SocketAddr> = healthy.filter_map(address).collect();
     let mut addresses: Vec<SocketAddr> = addresses.into_iter().collect();
-    // Ports are random. So this order mixes the hosts, and a retry soon reaches another one.
+    // Sort by the port, which is effectively random. This interleaves the hosts, so that a retry
+    // soon reaches another host.
     addresses.sort_by_key(|address| address.port().reverse_bits());
     addresses
 }
 
-/// The name of a service, unless another one has the same.
+/// A service's name in the configuration, before any suffix is added to make it unique.
 fn plain_name(app: &App, index: usize) -> String {
     format!("{}_{index}", word(app.id.trim_start_matches('/'), ""))
 }

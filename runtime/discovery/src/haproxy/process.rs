@@ -103,7 +103,7 @@ impl Process {
             return self.wait_for(0).await.map(drop);
         }
         let reloads = self.wait_for(0).await?.reloads;
-        // The master closes the connection as it executes itself again.
+        // Expect no response: HAProxy's master closes the connection when it re-executes itself.
         self.ask("reload\n").await;
         if self.wait_for(reloads + 1).await?.has_failed {
             Err(String::from(

@@ -1,4 +1,4 @@
-//! Follows the secrets with certificates at the leading master.
+//! Watches the secrets that contain certificates, by polling the leading master.
 
 use crate::source::Scheduler;
 use serde::Deserialize;
@@ -59,7 +59,8 @@ pub async fn follow(
             if is_new {
                 tracing::warn!("cannot read certificates, keeping the last ones: {why}");
             }
-            // Values that were read stay in use.
+            // Keep using the values that were read earlier. Record the problem only for secrets
+            // that were never read.
             for name in names {
                 let secret = all.entry(name).or_default();
                 if secret.version == 0 {
@@ -74,7 +75,7 @@ pub async fn follow(
     }
 }
 
-/// Returns those of `names` that differ from `known`.
+/// Fetches the secrets among `names` whose versions differ from those in `known`.
 async fn read(
     scheduler: &Scheduler,
     master: &mut Option<String>,

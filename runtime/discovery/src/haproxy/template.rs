@@ -6,8 +6,8 @@ use minijinja::value::Serde;
 use minijinja::{Environment, UndefinedBehavior};
 
 pub const DEFAULT: &str = include_str!("default.cfg.j2");
-/// The execution budget, which stops a template that loops forever. A million instances need a
-/// tenth of it.
+/// The execution budget, which stops a template that loops forever. Rendering a million instances
+/// uses a tenth of it.
 const FUEL: u64 = 200_000_000;
 
 pub struct Template(Environment<'static>);

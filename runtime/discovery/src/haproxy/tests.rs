@@ -81,7 +81,7 @@ fn only_healthy_instances_of_the_group_are_served() {
         group: Some(String::from("outer")),
         ..settings(80, 9090)
     };
-    // The first server is HAProxy itself.
+    // Skip the first `server` line, which points to HAProxy itself.
     assert_eq!(
         lines(&settings, &apps, "server ").0[1..],
         ["127.0.0.1_1 127.0.0.1:1"]
@@ -165,7 +165,7 @@ fn a_new_application_takes_neither_port_nor_route_from_an_older_one() {
     }
 }
 
-/// HAProxy 3.3 rejects such a file.
+/// HAProxy 3.3 rejects a file in which two sections have the same name.
 #[test]
 fn no_two_sections_have_the_same_name() {
     let ids = ["/web", "/web_0.in", "/a/b", "/a_b", "/http", "/health"];
@@ -257,7 +257,8 @@ async fn haproxy_is_reloaded_taken_over_and_kept_from_bad_configurations() {
     for port in [service_port, service_port, http_port] {
         assert_eq!(get(port).await, "old");
     }
-    // Connections are accepted in order, so the answer proves that the old process has this one.
+    // Connections are accepted in order, so the response on the second connection proves that the
+    // old worker has accepted `idle`.
     let idle = connect(service_port).await;
     assert_eq!(get(service_port).await, "old");
     let connected = std::time::Instant::now();
@@ -267,7 +268,7 @@ async fn haproxy_is_reloaded_taken_over_and_kept_from_bad_configurations() {
     let status = std::fs::read_to_string(format!("/proc/{}/status", pid.unwrap())).unwrap();
     assert!(!status.contains("Uid:\t0\t"), "{status}");
     let old_info = format!("@!{} show info\n", pid.unwrap());
-    // A process that is killed does not stop HAProxy.
+    // Simulate a `tepui haproxy` that is killed: it leaves HAProxy running.
     std::mem::forget(first);
     let mut second = balancer(default_template());
     assert!(second.keep_running().await);

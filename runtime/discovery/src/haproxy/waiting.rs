@@ -1,8 +1,9 @@
-//! Holds connections to a sleeping app, wakes the app, and passes the connections on.
+//! Holds connections to a sleeping app (one that was scaled to zero), wakes the app, and forwards
+//! the connections to it.
 //!
-//! Each service that can sleep has a socket here as its backup server, even while it is running. So
-//! a request never depends on a reload: not to wait, not to reach the new instance, and not if it
-//! arrives while the last instance stops.
+//! Each service that can sleep has a socket in this process as its backup server in HAProxy, even
+//! while the service is running. So no request depends on a reload of HAProxy. Without one, a
+//! request can wait for the app, reach the new instance, or arrive just as the last instance stops.
 
 use super::file::digest;
 use super::model::{self, Model, Service, Waiting};
@@ -25,7 +26,8 @@ use tokio::time::{Instant, sleep, timeout};
 /// The maximum number of connections that are held or proxied, per service and in total.
 const EACH_MAX: usize = 1_000;
 const ALL_MAX: usize = 4_000;
-/// A report may be lost, for example in an election, so it is repeated.
+/// How often the request to wake an app is repeated. A request may be lost, for example during an
+/// election.
 const WAKE_AGAIN: Duration = Duration::from_millis(250);
 /// The retry interval for an instance that is running but not listening yet.
 const CONNECT_AGAIN: Duration = Duration::from_millis(20);
@@ -35,7 +37,7 @@ pub struct WaitingRooms {
     shared: Arc<Shared>,
     /// The balancer's name.
     name: String,
-    /// The task that accepts, by the name of its socket.
+    /// The tokio task that accepts connections on each socket, by the socket's name.
     open: BTreeMap<String, JoinSet<()>>,
 }
 
@@ -116,12 +118,13 @@ impl WaitingRooms {
         if self.open.contains_key(name) {
             return Ok(());
         }
-        // The usual soft limit is below `ALL_MAX`. If it stays, `accept` waits for a free file.
+        // Raise the limit on open files, because the usual soft limit is below `ALL_MAX`. If that
+        // fails, `accept` waits for a free file descriptor.
         let mut files = getrlimit(Resource::Nofile);
         files.current = files.maximum;
         let _ = setrlimit(Resource::Nofile, files);
-        // An abstract socket needs no directory that HAProxy's user can reach. HAProxy pads its
-        // name.
+        // Use an abstract socket, which needs no directory that HAProxy's user can reach. Pad the
+        // name, because HAProxy pads the names of abstract sockets.
         let address = net::SocketAddr::from_abstract_name(format!("{name:\0<107}"))?;
         let listener = net::UnixListener::bind_addr(&address)?;
         listener.set_nonblocking(true)?;
@@ -154,7 +157,7 @@ impl Room {
         let places = (self.places.try_acquire(), self.shared.places.try_acquire());
         let why = match places {
             (Ok(_own), Ok(_any)) => match timeout(self.shared.wake_timeout, self.connect()).await {
-                // HAProxy's timeouts end the connection.
+                // No timeout is needed here: HAProxy's timeouts close the connection.
                 Ok(mut instance) => {
                     return drop(copy_bidirectional(&mut stream, &mut instance).await);
                 }
@@ -198,7 +201,7 @@ impl Room {
         }
     }
 
-    /// Reports that the app is needed. All waiting connections share one report.
+    /// Asks the scheduler to wake the app. All waiting connections share one request.
     fn wake(&self) {
         let mut woken_at = self.woken_at.lock();
         if woken_at.is_none_or(|at| at.elapsed() >= WAKE_AGAIN) {
@@ -209,7 +212,7 @@ impl Room {
 
     fn addresses(&self, snapshots: &mut Snapshots) -> Vec<SocketAddr> {
         let snapshot = snapshots.borrow_and_update().clone().unwrap_or_default();
-        // This source lists its apps by id.
+        // A binary search works, because the Marathon source sorts its apps by ID.
         let apps = &snapshot.catalog.apps;
         let found = apps.binary_search_by(|app| app.id.cmp(&self.app));
         found.map_or(Vec::new(), |at| {

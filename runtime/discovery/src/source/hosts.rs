@@ -11,8 +11,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 const LOOKUPS_MAX: usize = 32;
-/// How long a catalog waits for new names. The first one waits longer, because an incomplete
-/// snapshot would replace a complete configuration of an earlier process.
+/// How long publishing a catalog waits for new host names to be resolved. The first catalog waits
+/// longer, because an incomplete snapshot would replace the complete configuration of an earlier
+/// process.
 const WAIT: Duration = Duration::from_millis(100);
 const WAIT_FIRST: Duration = Duration::from_secs(5);
 const REFRESH: Duration = Duration::from_secs(30);

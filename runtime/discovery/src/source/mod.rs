@@ -110,7 +110,8 @@ impl Source {
     }
 
     /// Registers the load balancer `name` with `tepui service`, and confirms that it sends no new
-    /// requests to the tasks that drain in `loaded`. It has no effect with `--master`.
+    /// requests to the tasks that are draining in the catalog `loaded`. This has no effect with
+    /// `--master`.
     pub fn confirm(&self, name: &str, loaded: &Catalog) {
         let new = Some(Confirmation::new(name, loaded));
         self.confirmation.send_if_modified(|current| {
@@ -129,7 +130,8 @@ impl Source {
     }
 }
 
-/// What was read so far. It outlives connections, because a new leader may lack some of it.
+/// The state that was read so far. It is kept across connections, because a new leader may not have
+/// all of it yet.
 enum State {
     Masters(masters::Cluster),
     Marathon(marathon::Apps, Confirmations, Arc<Scheduler>),

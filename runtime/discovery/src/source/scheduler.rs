@@ -38,10 +38,12 @@ impl Scheduler {
         }
     }
 
-    /// Sends measurements at once. Unsent ones of other apps are dropped as too old.
+    /// Sends these measurements at once. Earlier, unsent measurements of other apps are dropped as
+    /// outdated.
     pub fn report(&self, mut traffic: BTreeMap<String, Traffic>) {
         let mut unsent = self.traffic.lock();
-        // A request may have arrived since the measurement.
+        // Keep an unsent report of a waiting request: that request may have arrived after the
+        // measurement was taken.
         for (app, new) in &mut traffic {
             let has_waited = unsent.get(app).is_some_and(|old| old.open > 0);
             new.open = new.open.max(has_waited.into());

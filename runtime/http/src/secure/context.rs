@@ -20,10 +20,11 @@ use webpki::EndEntityCert;
 /// Limits the concurrent handshakes of this process' servers: in total, and per client address.
 static TURNS: Turns = Turns::new(2_048, 32);
 
-/// How long a server lets a client wait for its turn, and then for the handshake.
+/// The server's timeout for each of two phases: waiting for a free handshake slot, and the
+/// handshake itself.
 const SERVER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The handshake timeout of a client. It covers both waits of the server.
+/// The handshake timeout of a client. It is long enough for both phases of the server's timeout.
 const CLIENT_TIMEOUT: Duration = SERVER_TIMEOUT.saturating_mul(2);
 
 /// The trusted CAs and the certificate of a process. Certificates and keys are in DER.
@@ -163,7 +164,8 @@ impl Context {
         else {
             unreachable!("a new connection is plain");
         };
-        // The request follows the last message of the handshake without waiting for an answer.
+        // Disable Nagle's algorithm, so that the request is sent right after the handshake's last
+        // message, without waiting for an acknowledgement.
         tcp.set_nodelay(true)?;
         let client = self.client.with_alpn(vec![protocol.name().to_vec()]);
         let handshake = client.connect(arrival.from.ip().into(), tcp);
@@ -179,7 +181,8 @@ impl Context {
         };
         match error.get_ref().and_then(|inner| inner.downcast_ref()) {
             Some(rustls::Error::Other(OtherError(why))) => Err(denied(why.to_string())),
-            // A node of an insecure cluster responds to a handshake with "400 Bad Request".
+            // The server does not speak TLS: a node of an insecure cluster responds to a handshake
+            // with "400 Bad Request". Fall back to a plain connection.
             Some(rustls::Error::InvalidMessage(_)) if self.allows_plain && !requires_tls => {
                 Ok(dial().await?.into())
             }
@@ -236,8 +239,8 @@ fn provider() -> Arc<CryptoProvider> {
     let mut provider = Arc::unwrap_or_clone(crate::tls::provider());
     let groups = &mut provider.kx_groups;
     groups.retain(|group| group.name() != NamedGroup::secp384r1);
-    // Processors have instructions for SHA-256, but seldom for SHA-384. AES-128 is as strong as
-    // the keys.
+    // Prefer AES-128 with SHA-256. Processors have instructions for SHA-256, but seldom for
+    // SHA-384, and AES-128 is as strong as the hosts' keys.
     let suites = &mut provider.cipher_suites;
     suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
     Arc::new(provider)

@@ -64,8 +64,9 @@ impl Name {
     }
 }
 
-/// The kind of server that a client expects. A master's certificate matches every kind except the
-/// [`Expect::Host`] of another host, because a master's host may also run an agent and schedulers.
+/// The kind of server that a client expects. A master's host may also run an agent and schedulers,
+/// so a master's certificate matches every variant, except an [`Expect::Host`] that names another
+/// host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Expect {
     /// A master.
@@ -117,8 +118,8 @@ pub struct Unverified(pub String);
 pub struct Peer {
     /// SHA-256 of the public key, as the certificate encodes it (`SubjectPublicKeyInfo`).
     pub key: [u8; 32],
-    /// The client's name, if a trusted CA signed its certificate and that was valid during the
-    /// handshake.
+    /// The client's name, if its certificate was signed by a trusted CA and was valid at the time
+    /// of the handshake.
     pub name: Result<Name, Unverified>,
     /// The CAs in the chain that verified the name.
     pub(super) signers: Vec<Pin>,

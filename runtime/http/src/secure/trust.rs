@@ -143,7 +143,7 @@ impl Trust {
         for certificate in rest {
             let anchor = anchor_from_trusted_cert(certificate).map_err(invalid)?;
             // Keep one certificate per subject. Otherwise path building could try thousands of
-            // orders.
+            // orderings of the certificates.
             if !subjects.contains(&anchor.subject) {
                 subjects.push(anchor.subject.clone());
                 between.push(certificate.clone());
@@ -201,7 +201,7 @@ fn explain(error: &webpki::Error, is_pinned: bool) -> Unverified {
             time(not_after.as_secs()),
             time(now.as_secs()),
         ),
-        // Pins only come from tokens, so the token may be at fault.
+        // A pinned CA always comes from a token, so the cause may be a wrong token.
         UnknownIssuer | InvalidSignatureForPublicKey if is_pinned => String::from(
             "the certificate is of another cluster, or the token has a typo: its fingerprint \
              does not fit. Copy the token again, and check the address",

@@ -1,5 +1,5 @@
-//! Bounds the handshakes that run at once. Each takes memory and CPU time before its client is
-//! identified.
+//! Limits the number of concurrent TLS handshakes. Each uses memory and CPU time before its client
+//! is authenticated.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -8,8 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
-/// How long a handshake waits while the whole server is busy. An agent gives up after two seconds,
-/// and a longer queue would spend the server's time on agents that have left.
+/// How long a handshake waits when the server is at its total limit. An agent gives up after two
+/// seconds, so with a longer queue the server would work on handshakes that their agents have
+/// abandoned.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A FIFO queue of handshakes. Excess handshakes wait instead of failing, because all agents
@@ -43,7 +44,8 @@ impl Turns {
     pub(super) async fn take(&self, from: IpAddr) -> Option<Turn<'_>> {
         let new = || Arc::new(Semaphore::new(self.each_max));
         let share = Arc::clone(self.each.lock().entry(from).or_insert_with(new));
-        // Create the guard before waiting, so that a cancelled wait also removes the address.
+        // Create the guard before waiting, so that the address is removed from `each` even if the
+        // wait is cancelled.
         let mut turn = Turn {
             turns: self,
             from,

@@ -41,7 +41,7 @@ impl From<TcpStream> for Wire {
 }
 
 impl Wire {
-    /// Wraps a connection after its handshake. `plain` supplies the addresses.
+    /// Wraps a connection after its TLS handshake. The addresses are taken from `plain`.
     pub(super) fn encrypted(
         tls: TlsStream<TcpStream>,
         plain: &Arrival,
@@ -139,8 +139,9 @@ impl AsyncRead for Wire {
         };
         Poll::Ready(
             match ready!(Pin::new(&mut **tls).poll_read(context, into)) {
-                // A killed process sends no closing alert. Frames and HTTP bodies have their own
-                // lengths, so a truncated one is still noticed.
+                // Treat this as a normal end of stream: a killed process sends no TLS
+                // `close_notify`. Frames and HTTP bodies carry their own lengths, so truncation is
+                // still detected.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(()),
                 result => result,
             },

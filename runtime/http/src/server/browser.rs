@@ -4,8 +4,8 @@
 //! from there, and can let its own domain name resolve to the address of a master (DNS rebinding).
 //! Three rules prevent such attacks. A node answers only requests for its own names. It rejects
 //! changes if the browser reports that another site caused the request. It sends scripts only to
-//! pages of the cluster's masters. Programs other than browsers do not send the headers in
-//! question; they only need to use a known name.
+//! pages of the cluster's masters. The last two rules rely on headers that only browsers send, so
+//! other programs only need to address the node by a known name.
 
 mod names;
 
@@ -24,7 +24,7 @@ const CALLBACK_BYTES_MAX: usize = 128;
 /// Pages may load content only from this node, and no site may embed them in a frame.
 const POLICY: &str = "default-src 'self'; frame-ancestors 'none'";
 
-/// A weaker policy: the stock web interface evaluates templates and loads scripts from agents.
+/// A weaker policy for Mesos' own web UI, which evaluates templates and loads scripts from agents.
 const INTERFACE_POLICY: &str = "frame-ancestors 'none'";
 
 /// Decides which requests from browsers a node accepts.
@@ -43,7 +43,7 @@ pub struct Passed {
 }
 
 impl Guard {
-    /// `scripts` tells whether a web interface may read this node through JSONP.
+    /// `scripts` is true if the masters' web UI may read this node through JSONP.
     #[must_use]
     pub fn new(names: Names, scripts: bool) -> Guard {
         Guard {
@@ -72,8 +72,8 @@ impl Guard {
         })
     }
 
-    /// The name by which the client addressed this node. `None` if there is none, which is valid
-    /// for programs.
+    /// The name by which the client addressed this node. `None` if the request names no host, which
+    /// is allowed for clients other than browsers.
     fn host(&self, head: &Parts) -> Result<Option<Authority>, Box<Response>> {
         let named = value(&head.headers, &header::HOST);
         let named = head

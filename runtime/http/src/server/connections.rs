@@ -1,10 +1,10 @@
 //! The HTTP connections of a node: how many there may be, and for how long each may be idle.
 //!
-//! Mesos' own libraries keep a connection open between calls and take its end for the failure of
-//! their master or agent. A connection without a request is therefore never closed because of its
-//! age. Only when the maximum is reached, a new connection replaces the one that has been idle for
-//! longest. Once the first byte of a request's head has arrived, the rest must follow within a
-//! bounded time.
+//! Mesos' own libraries keep a connection open between calls, and treat its closing as a failure of
+//! their master or agent. An idle connection is therefore never closed because of its age. Only
+//! when the maximum is reached does a new connection replace the one that has been idle the
+//! longest. Once the first byte of a request's headers has arrived, the rest must follow within a
+//! time limit.
 
 use super::hangup::Hangup;
 use axum::body::{Body, Bytes};
@@ -34,8 +34,8 @@ struct Shared {
 #[derive(Debug, Default)]
 struct Open {
     count: usize,
-    /// How many times a connection became idle. The count at that moment is the connection's key in
-    /// `silent`.
+    /// A counter that is incremented whenever a connection becomes idle. Its value at that moment
+    /// is the connection's key in `silent`, so the oldest idle connection sorts first.
     idle_count: u64,
     /// The idle connections, and since when they are idle.
     silent: BTreeMap<u64, (Hangup, Instant)>,
@@ -57,8 +57,9 @@ impl Connections {
         self.0.open.lock().count
     }
 
-    /// Whether a new connection fits, if necessary by evicting one that has been idle for `idle`.
-    /// During a burst, connections look idle only because their requests have not been read yet.
+    /// Whether a new connection fits, if necessary by evicting one that has been idle for at least
+    /// `idle`. That minimum matters during a burst, when connections look idle only because their
+    /// requests have not been read yet.
     #[must_use]
     pub fn has_capacity(&self, idle: Duration) -> bool {
         let open = self.0.open.lock();
@@ -138,8 +139,8 @@ impl Connection {
     pub fn busy(&self) -> Answering {
         let mut now = self.0.now.lock();
         if let Now::Silent { silent_as, .. } = *now {
-            // An evicted connection is no longer in the list. It stays `Silent`, because it is not
-            // counted any more.
+            // If the connection was evicted, it is no longer in `silent` and no longer counted, so
+            // leave its state unchanged.
             if self.0.all.open.lock().silent.remove(&silent_as).is_some() {
                 *now = Now::Busy;
             }

@@ -120,7 +120,8 @@ async fn converse(mut stream: Wire, served: Served, connection: Connection, hang
         // hyper's own timeout would also close idle connections between requests. `head_is_late`
         // below does not.
         .header_read_timeout(None)
-        // `Watched` has the exact limit. This one is for bytes that arrive with an earlier request.
+        // `Watched` enforces the exact limit. This limit covers headers that were read together
+        // with an earlier, pipelined request.
         .max_buf_size(head_bytes_max.saturating_add(1))
         // Do not set `pipeline_flush`: it buffers the answers to pipelined requests without a
         // bound.

@@ -29,13 +29,15 @@ const CLASSES: [&str; 12] = [
     "TaskStatus",
 ];
 
-/// The stack that threads had in libmesos. Rust's default is too small for deep Scala.
+/// The same stack size as libmesos' threads had. Rust's default is too small for Scala's deep call
+/// stacks.
 const STACK_BYTES: usize = 8 << 20;
 
 /// How many references one callback needs at a time.
 const REFERENCES_MAX: usize = 32;
 
-/// The objects that callbacks need. They keep a running driver from being collected.
+/// The Java objects that callbacks need. These references keep a running driver from being garbage
+/// collected.
 pub struct Receiver {
     /// `Scheduler` or `Executor`.
     interface: &'static str,
@@ -73,7 +75,7 @@ impl Receiver {
         })
     }
 
-    /// Makes the driver's callbacks on a new thread, as long as the driver runs.
+    /// Invokes the driver's callbacks on a new thread, as long as the driver runs.
     pub fn start(self, env: &mut Env<'_>, driver: &Arc<Driver>) -> Result<()> {
         let vm = env.get_java_vm()?;
         let own = Arc::clone(driver);
@@ -105,7 +107,7 @@ impl Receiver {
         Ok(())
     }
 
-    /// Returns false, and prints the exception, if the callback has failed.
+    /// Invokes one callback. If it fails, prints the exception and returns false.
     pub fn make(&self, env: &mut Env<'_>, callback: &Callback) -> bool {
         let made = env.with_local_frame(REFERENCES_MAX, |env| self.call(env, callback));
         if env.exception_check() {

@@ -140,8 +140,9 @@ const STATE: &str = "Keep the state in ZooKeeper with a Java client, such as Cur
                      Marathon and Chronos, use `tepui service` and `tepui cron`";
 const V1: &str = "Use MesosSchedulerDriver, or the HTTP API at /api/v1/scheduler";
 
-// The caller removes the arguments of a native method, so one symbol serves all overloads. The
-// objects are finalized although their constructors have thrown.
+// One symbol without arguments serves all overloads, because in the calling convention the caller
+// cleans up the arguments. The `finalize` methods are needed because Java finalizes these objects
+// even though their constructors throw.
 export! { "state", env, this, as_it_is -> ();
     "LevelDBState_initialize"() => absent(env, "LevelDBState", STATE);
     "LogState_initialize"() => absent(env, "LogState", STATE);
@@ -164,16 +165,17 @@ export! { "v1_scheduler", env, this, as_it_is -> ();
 
 #[unsafe(no_mangle)]
 extern "system" fn JNI_OnLoad(vm: *mut sys::JavaVM, _reserved: *mut c_void) -> sys::jint {
-    // A program may load the library before the jar. Then the jar loads it again, to no effect.
+    // A program may load this library itself before the jar does. Ignore a failure here: the jar
+    // then loads the library again, which has no effect.
     let _ = std::panic::catch_unwind(|| {
-        // SAFETY: the JVM passes itself.
+        // SAFETY: `vm` is a valid pointer to the running JVM, which passes it to this function.
         unsafe { JavaVM::from_raw(vm) }.attach_current_thread_for_scope(natives::loaded)
     });
     sys::JNI_VERSION_1_6
 }
 
-/// Runs `work` on this thread as a daemon of the JVM, which the crate does not offer. As with
-/// libmesos, a running driver must not keep the JVM from ending.
+/// Runs `work` with this thread attached to the JVM as a daemon thread, which the `jni` crate does
+/// not support. As with libmesos, a running driver must not keep the JVM from exiting.
 pub(super) fn as_daemon(vm: &JavaVM, work: impl FnOnce(&mut Env<'_>) -> Result<()>) -> Result<()> {
     let raw = vm.get_raw();
     let mut env = null_mut();
@@ -203,15 +205,16 @@ struct DlFindObject {
     frames: usize,
 }
 
-/// Finds the unwinder's table for the code at `address`. Only glibc 2.35 and later have this
-/// function, and theirs is preferred by the loader. Without this one, older hosts could not load
-/// the library.
+/// Finds the unwind table for the code at `address`. Only glibc 2.35 and later provide this
+/// function, and the dynamic loader prefers glibc's version. Without this fallback, hosts with an
+/// older glibc could not load the library.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn _dl_find_object(address: usize, found: *mut DlFindObject) -> c_int {
     unsafe extern "C" fn visit(object: *mut dl_phdr_info, _: usize, sought: *mut c_void) -> c_int {
-        // SAFETY: glibc describes a loaded object, and passes on the pointer from below.
+        // SAFETY: glibc passes a valid description of a loaded object, and `sought` is the pointer
+        // to a `usize` that was given to `dl_iterate_phdr` below.
         let (object, sought) = unsafe { (&*object, &mut *sought.cast::<usize>()) };
-        // SAFETY: the object has this many headers.
+        // SAFETY: `dlpi_phdr` points to `dlpi_phnum` program headers.
         let all = unsafe { std::slice::from_raw_parts(object.dlpi_phdr, object.dlpi_phnum.into()) };
         let of = |kind| all.iter().filter(move |header| header.p_type == kind);
         let start = |header: &Elf64_Phdr| object.dlpi_addr.wrapping_add(header.p_vaddr) as usize;
@@ -227,7 +230,7 @@ unsafe extern "C" fn _dl_find_object(address: usize, found: *mut DlFindObject) -
             .into()
     }
     let mut sought = address;
-    // SAFETY: `visit` expects this pointer.
+    // SAFETY: `visit` expects a pointer to a `usize`, and `sought` outlives the call.
     if unsafe { dl_iterate_phdr(Some(visit), (&raw mut sought).cast()) } == 0 {
         return -1;
     }

@@ -1,7 +1,7 @@
-//! The side of the JVM: the exported symbols, what they do, and the callbacks.
+//! The interface to the JVM: the exported symbols, their implementations, and the callbacks.
 //!
-//! Jars rename the protobuf library, so messages cross only as bytes, by `toByteArray` and
-//! `parseFrom`.
+//! Some jars shade (rename) the protobuf library, so messages cross the boundary only as bytes,
+//! through `toByteArray` and `parseFrom`.
 
 mod callbacks;
 mod exports;

@@ -50,7 +50,8 @@ fn number(env: &mut Env<'_>, this: &JObject<'_>) -> Result<i64> {
 pub(super) fn finalize(env: &mut Env<'_>, this: &JObject<'_>) -> Result<()> {
     let number = number(env, this)?;
     let driver = DRIVERS.lock().remove(&number);
-    // The framework's tasks may belong to another driver by now.
+    // Stop without sending a teardown: another driver may have taken over the framework and its
+    // tasks by now.
     driver.inspect(|driver| _ = driver.stop(false));
     Ok(())
 }
@@ -161,7 +162,7 @@ fn start(
             receiver.start(env, &driver)?;
             Ok(Status::Running)
         }
-        // libmesos, too, reports a malformed address on the caller's thread.
+        // Report a malformed address on the caller's thread, as libmesos does.
         Err(why) => {
             say(&why);
             driver.abort();
@@ -180,7 +181,8 @@ pub(super) fn send(
     let driver = driver(env, this)?;
     match call.map(|call| encode(&call)) {
         None => Ok(driver.status()),
-        // The server would close the connection, which would look like a crash.
+        // Reject an oversized call here. The server would close the connection, which would look
+        // like a crash of the server.
         Some(call) if call.len() > CALL_BYTES_MAX => {
             let why = format!("a call has {} bytes: at most {CALL_BYTES_MAX}", call.len());
             throw(env, "IllegalArgumentException", &why)
@@ -189,7 +191,8 @@ pub(super) fn send(
     }
 }
 
-/// `reviveOffers` or `suppressOffers` with roles. In a call, no roles would mean all of them.
+/// Implements `reviveOffers` and `suppressOffers` with a list of roles. An empty list must not be
+/// sent, because in the HTTP API it means all roles.
 pub(super) fn for_roles(
     env: &mut Env<'_>,
     this: &JObject<'_>,
@@ -240,7 +243,8 @@ pub(super) fn loaded(env: &mut Env<'_>) -> Result<()> {
     )
 }
 
-/// The constructor of a class that this library does not have.
+/// Throws from the constructor of a Java class that this library does not implement. `instead`
+/// tells the user what to use.
 pub(super) fn absent(env: &mut Env<'_>, class: &str, instead: &str) -> Result<()> {
     let why = format!("Tepui's libmesos has no {class}. {instead}");
     throw(env, "UnsupportedOperationException", &why)

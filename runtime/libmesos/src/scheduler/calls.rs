@@ -17,8 +17,8 @@ pub(super) fn read(call: &[u8]) -> Call {
     decode(call).expect("the parts of a call were decoded before")
 }
 
-/// Adds the declines that follow in the queue to a decline. A scheduler may decline thousands of
-/// offers one by one, and each call takes a round trip.
+/// Merges the declines that follow in the queue into this decline. A scheduler may decline
+/// thousands of offers one by one, and each call takes a round trip.
 pub(super) fn with_following(mut call: Call, driver: &Driver) -> Call {
     while let Some(own) = call
         .decline
@@ -117,7 +117,7 @@ pub fn kill(task_id: TaskId) -> Call {
     }
 }
 
-/// No roles mean all of them.
+/// A `REVIVE` call. An empty list of roles means all roles.
 pub fn revive(roles: Vec<String>) -> Call {
     let revive = Some(call::Revive { roles });
     Call {
@@ -126,7 +126,7 @@ pub fn revive(roles: Vec<String>) -> Call {
     }
 }
 
-/// No roles mean all of them.
+/// A `SUPPRESS` call. An empty list of roles means all roles.
 pub fn suppress(roles: Vec<String>) -> Call {
     let suppress = Some(call::Suppress { roles });
     Call {

@@ -89,7 +89,8 @@ impl Framework {
                 self.constraints.clone(),
             ));
         }
-        // A launch may have been lost with the leader. Spark would wait for it forever.
+        // Reconcile the launched tasks that have had no update. A launch may have been lost with
+        // the previous leader, and Spark would wait for it forever.
         let unheard = self.launches.iter().map(|(id, agent_id)| TaskStatus {
             task_id: Some(TaskId { value: id.clone() }),
             agent_id: agent_id.clone(),
@@ -125,8 +126,8 @@ impl Framework {
         Ok(())
     }
 
-    /// The framework's roles that are named, or all of them if none is. A role that is not its own
-    /// would make a master refuse the next subscription.
+    /// Those of the `named` roles that the framework has, or all of its roles if `named` is empty.
+    /// Other roles are dropped, because they would make a master refuse the next subscription.
     fn roles_among(&self, named: &[String]) -> BTreeSet<String> {
         let own = match self.can(Capability::MultiRole) {
             true => self.info.roles.clone(),
@@ -136,7 +137,7 @@ impl Framework {
         own.into_iter().filter(is_named).collect()
     }
 
-    /// Completes a call that goes to the master now.
+    /// Fills in the remaining fields of a call just before it is sent to the master.
     pub fn sending(&mut self, call: &mut Call) {
         call.framework_id.clone_from(&self.info.id);
         if let Some(update) = &mut call.update_framework {
@@ -151,7 +152,7 @@ impl Framework {
         }
     }
 
-    /// Answers the launches of a call that cannot be sent, as libmesos does.
+    /// Reports a status update for each task in a call that cannot be sent, as libmesos does.
     pub fn unsent(&mut self, call: &Call, driver: &Driver) {
         let state = match self.can(Capability::PartitionAware) {
             true => TaskState::Dropped,
@@ -163,7 +164,7 @@ impl Framework {
         }
     }
 
-    /// The updates for the launches of a call that the master cannot read.
+    /// The status updates for the tasks in a call that the master rejected as invalid.
     pub fn refused(&mut self, call: &Call, why: &str) -> Vec<Callback> {
         let ended = |task| self.ended(task, TaskState::Error, Reason::TaskInvalid, why);
         calls::tasks(call).map(ended).collect()
@@ -187,7 +188,7 @@ impl Framework {
         )
     }
 
-    /// The calls that stand for libmesos' deactivation, which the HTTP API lacks.
+    /// The calls that emulate libmesos' deactivation of a framework, which the HTTP API lacks.
     pub fn abort(&mut self) -> Vec<Call> {
         self.has_aborted = true;
         let suppress = calls::suppress(Vec::new());

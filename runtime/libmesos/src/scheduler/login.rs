@@ -41,8 +41,8 @@ impl Login {
             ..Setup::default()
         };
         let mut headers = HeaderMap::new();
-        // libmesos never sent the password itself, so do not send it to an unverified server. An
-        // insecure cluster does not need one.
+        // libmesos only answered challenges, and never sent the password itself. So do not send the
+        // password if the server cannot be verified. An insecure cluster does not need it.
         if setup.pin.is_none() && setup.authorities.is_empty() {
             return Ok(Login { tls: None, headers });
         }
@@ -60,7 +60,8 @@ impl Login {
         Ok(Login { tls, headers })
     }
 
-    /// What to do if a master does not admit the scheduler, unless its own answer says so.
+    /// Advice for the user if a master rejects the scheduler. `None` if the master's own response
+    /// already has that advice.
     pub fn advice(&self) -> Option<String> {
         (!self.headers.contains_key(AUTHORIZATION)).then(|| {
             format!(

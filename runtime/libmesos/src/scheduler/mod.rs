@@ -21,7 +21,8 @@ use tepui_mesos_v1::v1::{Credential, FrameworkInfo};
 /// How many heartbeats may be missing, as Mesos advises.
 const HEARTBEATS_MISSED_MAX: f64 = 5.0;
 
-/// How long the stream of a lost master is still read.
+/// After the connection to a master has failed, how long its stream is still read for a final error
+/// event.
 const LAST_LOOK: Duration = Duration::from_millis(100);
 
 /// The fields of a `MesosSchedulerDriver`.
@@ -73,7 +74,7 @@ impl Session {
             let first = framework.borrow_mut().subscribed(subscribed, driver);
             let mut client = Client::new(endpoint);
             let ended = tokio::select! {
-                // An error event explains why a call has failed.
+                // Poll the events first: if a call has failed, an error event may explain why.
                 biased;
                 refused = read(driver, framework, &mut events, silence) => refused.map(Err),
                 stopped = write(driver, framework, &mut client, first) => stopped.map(Ok),
@@ -82,12 +83,15 @@ impl Session {
                 Ok(ended) => return ended,
                 Err(error) => error,
             };
-            // After a pause of this process, a timer may fire before a successor's event is read.
+            // Read the rest of the stream before subscribing again. If this process was paused, a
+            // timeout may fire before it reads the error event which says that another scheduler
+            // has taken over.
             let rest = read(driver, framework, &mut events, silence);
             if let Ok(refused) = within(LAST_LOOK, rest).await {
                 return Err(refused);
             }
-            // An aborted driver must not take the framework from its successor.
+            // An aborted driver must not subscribe again: that would take the framework away from
+            // the scheduler that replaced it.
             if driver.status() != Status::Running {
                 return Ok(());
             }
@@ -163,7 +167,8 @@ async fn write(
                 return Ok(());
             }
             Err(_) => {
-                // Heartbeats would show only after a minute that the leader's host is gone.
+                // Probe the leader while there are no calls. Missing heartbeats alone would take a
+                // minute to reveal that its host is down.
                 client.probe(ANSWER_TIMEOUT).await?;
                 next.extend(framework.borrow_mut().unwanted());
             }
@@ -181,14 +186,15 @@ async fn send(
     let Err((status, why)) = client.call(encode(&call)).await? else {
         return Ok(());
     };
-    // The subscription has ended, and its stream will tell why.
+    // The subscription has ended. Its event stream will report the reason.
     if status.is_redirection() || why.contains("not subscribed") || why.contains("stream ID") {
         return Ok(());
     }
     let name = call.r#type.map_or("a call", Type::name);
     let why = format!("the master refuses {name}: {why}");
     if call.update_framework.is_some() {
-        // The subscription stays, so that `stop` can still remove the framework.
+        // Abort the driver, but keep the subscription, so that `stop` can still remove the
+        // framework.
         driver.fail(why);
         return Ok(());
     }
@@ -197,7 +203,7 @@ async fn send(
     updates
         .into_iter()
         .for_each(|update| driver.call_back(update));
-    // The master has not seen these offers being used.
+    // The master rejected the call, so it still counts these offers as outstanding. Decline them.
     if let Some(accept) = call.accept {
         let mut decline = calls::decline(accept.offer_ids, accept.filters);
         framework.borrow_mut().sending(&mut decline);

@@ -20,7 +20,8 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(15);
 /// How long a master may take in the first round before the next one is asked.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The pause between two rounds is a tenth of the search's age, within these limits.
+/// The pause between two rounds is a tenth of the time that the search has taken so far, within
+/// these limits.
 const PAUSE_MIN: Duration = Duration::from_millis(40);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
@@ -59,7 +60,8 @@ pub struct Search {
 impl Search {
     pub(crate) fn new(master: &str, login: Login) -> Result<Search, String> {
         let master = master.trim();
-        // libmesos also takes the master's pid. A login for ZooKeeper has an @ too.
+        // libmesos also accepts the master's pid, `master@HOST:PORT`. Strip only this exact prefix,
+        // because a ZooKeeper URL with a login contains an `@` too.
         let masters = master.strip_prefix("master@").unwrap_or(master).parse();
         let masters = masters.map_err(|why| {
             format!("wrong address of the masters: {why}. Use HOST:PORT,HOST:PORT or zk://")
@@ -72,7 +74,8 @@ impl Search {
         })
     }
 
-    /// Sends what `call` makes to the masters until one accepts it. An error is final.
+    /// Sends the SUBSCRIBE that `call` builds to the masters until one accepts it. A returned error
+    /// is permanent.
     pub(crate) async fn subscribe(
         &mut self,
         call: impl Fn() -> Vec<u8>,
@@ -171,7 +174,8 @@ impl Search {
             tls: self.login.tls.clone(),
             headers: self.login.headers.clone(),
         });
-        // A paused master would read a SUBSCRIBE later, and end the newer subscription for it.
+        // Probe before sending SUBSCRIBE. A paused master would process the SUBSCRIBE when it
+        // resumes, and that stale call would replace the scheduler's newer subscription.
         client.probe(limit).await?;
         within(ANSWER_TIMEOUT, self.answer(client, call().into())).await
     }

@@ -1,4 +1,4 @@
-//! What a driver sends.
+//! The messages that libmesos' scheduler driver sends to a master.
 
 use crate::messages::{AuthenticationStep, Call, ExecutorToFramework};
 use tepui_core::message::Reject;
@@ -16,7 +16,8 @@ pub enum MessageName {
     Call,
     FrameworkToExecutor,
     DeactivateFramework,
-    /// Also `ReregisterFramework`. Drivers before Mesos 0.24 send these in place of a call.
+    /// Also stands for `ReregisterFramework`. Drivers before Mesos 0.24 send these two messages
+    /// instead of a `SUBSCRIBE` call.
     RegisterFramework,
     Authenticate,
     AuthenticationStart,
@@ -58,7 +59,8 @@ impl MessageName {
 #[derive(Debug, PartialEq)]
 #[allow(missing_docs)]
 pub enum FromDriver {
-    /// With `force`, the driver replaces another scheduler of its framework.
+    /// A `SUBSCRIBE` call. With `force`, the driver takes over from another scheduler that is
+    /// subscribed for the same framework.
     Subscribe {
         called: Result<Called, Reject>,
         force: bool,
@@ -67,9 +69,10 @@ pub enum FromDriver {
     Call(Result<Called, Reject>),
     /// The driver was aborted.
     Deactivate,
-    /// The driver is too old for calls.
+    /// The driver is so old that it sends legacy messages instead of calls.
     TooOld,
-    /// The scheduler's pid, the mechanism, or the answer to the challenge.
+    /// One step of a login. The string is the scheduler's pid, the authentication mechanism, or the
+    /// response to the challenge.
     Login(String),
 }
 

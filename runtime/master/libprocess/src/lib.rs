@@ -6,7 +6,8 @@
 
 extern crate alloc;
 
-// The macros of the v1 messages. They need `alloc` and `crate::reflect`.
+// The macros that declare the v1 messages. They require `alloc` and `crate::reflect` to be in
+// scope.
 #[allow(unused_macros)]
 #[macro_use]
 #[path = "../../../../core/mesos-v1/src/declare.rs"]
@@ -23,7 +24,8 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use tepui_mesos::reflect;
 
-/// The longest name in a pid. The driver's own have under 50 bytes.
+/// The maximum length of the name in a pid. The names that the driver generates are shorter than 50
+/// bytes.
 const NAME_BYTES_MAX: usize = 128;
 
 /// The address at which one of a driver's processes receives messages.
@@ -34,13 +36,15 @@ pub struct Pid {
 }
 
 impl Pid {
-    /// Reads the pid that a message from the IP `sender` names. The host in `text` is ignored, so
-    /// that no message can make the master connect to a third host.
+    /// Parses the pid `text` from a message that arrived from the IP address `sender`. The pid gets
+    /// that address, and the host in `text` is ignored, so that no message can make the master
+    /// connect to a third host.
     #[must_use]
     pub fn read(text: &str, sender: IpAddr) -> Option<Pid> {
         let (name, address) = text.trim().split_once('@')?;
         let port = address.rsplit_once(':')?.1.parse().ok()?;
-        // The name becomes a part of the first line of requests.
+        // Allow only safe characters, because the name goes into the request line of the master's
+        // HTTP requests.
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "()-_".contains(c);
         let is_name = (1..=NAME_BYTES_MAX).contains(&name.len()) && name.chars().all(is_plain);
         (is_name && port != 0).then(|| Pid {

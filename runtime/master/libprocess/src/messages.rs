@@ -1,4 +1,5 @@
-//! The messages that differ from those of the v1 API. Their parts are the same on the wire.
+//! The libprocess messages that differ from those of the v1 API. The messages nested in them have
+//! the same encoding as in v1.
 
 use tepui_mesos::v1::scheduler::{OfferConstraints, call};
 use tepui_mesos::v1::{
@@ -6,14 +7,16 @@ use tepui_mesos::v1::{
 };
 
 message! {
-    /// Only the fields that a subscription needs. Other calls are those of v1.
+    /// A call with only the fields that `SUBSCRIBE` needs. All other calls are decoded as calls of
+    /// the v1 API.
     Call {
         optional framework_id: FrameworkId = 1;
         optional r#type: call::Type = 2;
         optional subscribe: Subscribe = 3;
     }
 
-    /// v1 lacks `force`, and has other numbers for the fields after it.
+    /// Unlike this message, v1's `Subscribe` has no `force`, and numbers the subsequent fields
+    /// differently.
     Subscribe {
         required framework_info: FrameworkInfo = 1;
         optional force: bool = 2;

@@ -104,7 +104,7 @@ fn messages_of_executors_pass_in_both_directions() {
     assert!(request.ends_with(body));
 }
 
-// The short form of the fuzz target `libprocess`.
+// A quick version of the fuzz target `libprocess`.
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 

@@ -1,7 +1,7 @@
-//! What a master sends.
+//! The messages that a master sends to libmesos' scheduler driver.
 //!
-//! The driver would also accept the events of v1, but it removes the id from their statuses, so a
-//! scheduler could not acknowledge them itself.
+//! The driver would also accept v1 events, but it removes the ID from the statuses in them, so a
+//! scheduler could not acknowledge status updates explicitly.
 
 use crate::Pid;
 use crate::messages::{
@@ -45,9 +45,9 @@ impl ToDriver {
         ToDriver::new(name, &AuthenticationStep { data })
     }
 
-    /// The message for an event of `framework`. `is_return` tells that this driver was subscribed
-    /// before. `None` for what the driver lacks: heartbeats, inverse offers, and statuses of
-    /// operations.
+    /// Converts an event of `framework` to a message. `is_return` is true if this driver was
+    /// subscribed before. Returns `None` for events that the driver does not support: heartbeats,
+    /// inverse offers, and operation status updates.
     #[must_use]
     pub fn of_event(
         event: Event,
@@ -70,8 +70,9 @@ impl ToDriver {
             }
             event::Type::Offers => {
                 let offers = event.offers?.offers;
-                // The driver needs a pid for each offer, and sends messages for executors there.
-                // Agents accept none, so the master receives them and passes them on.
+                // The driver needs a pid for each offer, to which it sends messages for executors.
+                // Tepui's agents accept no libprocess messages, so give the master's pid: the
+                // master forwards the messages.
                 let pids = vec![pid_of(master); offers.len()];
                 ToDriver::new("ResourceOffers", &ResourceOffers { offers, pids })
             }
@@ -93,8 +94,8 @@ impl ToDriver {
         })
     }
 
-    /// The request that carries this message. The driver ignores it unless `master` is the very
-    /// address that it has connected to.
+    /// The HTTP request that carries this message. The driver ignores the request unless `master`
+    /// is exactly the address that the driver connected to.
     #[must_use]
     pub fn request(&self, master: SocketAddr, to: &Pid) -> Vec<u8> {
         let from = pid_of(master);
@@ -110,7 +111,8 @@ impl ToDriver {
 }
 
 fn update(status: TaskStatus, framework_id: Option<FrameworkId>, master: SocketAddr) -> ToDriver {
-    // The driver acknowledges an update if it has an id or a pid, and hides the id without a pid.
+    // Set the pid exactly when the status has an ID. The driver acknowledges an update that has
+    // either of the two, and hides the ID from the scheduler if the pid is missing.
     let pid = status.uuid.as_ref().map(|_| pid_of(master));
     let update = Some(StatusUpdate {
         framework_id,

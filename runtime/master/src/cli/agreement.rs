@@ -15,7 +15,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 enum CheckResult {
     /// The result is unknown, because this master's log is not up to date.
     Unknown,
-    /// The flag lists the current masters, or those of an earlier time (`outdated`).
+    /// `--masters` lists the current members or, if `outdated` is set, an earlier set of members.
     Matches { outdated: bool, flag: String },
     /// The cluster never had exactly the listed masters.
     Mismatch { flag: String },
@@ -30,8 +30,8 @@ pub async fn mismatch(node: Handle<MasterNode>, given: Vec<MasterId>) -> String 
         let members = node.log().membership();
         members.epoch() > 0 && members.contains(node.log().me())
     });
-    // Accept any list on a master that is not a member yet: it lists the members after it has
-    // joined.
+    // Skip the check on a master that is not a member yet. Its `--masters` lists the members that
+    // the cluster will have once this master has joined.
     if member.await != Some(true) {
         return pending().await;
     }

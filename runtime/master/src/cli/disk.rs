@@ -9,7 +9,8 @@ use tepui_node::disk::{DiskError, Marks, ReplacedFile, Wal, WalContents, version
 use tokio::sync::Notify;
 
 /// The size in bytes of a master's new journal file. The file grows when it is full. Never raise
-/// this size: shorter files of earlier releases would count as damaged, with their end missing.
+/// this size: the shorter files that earlier releases created would then look truncated, and count
+/// as damaged.
 pub const JOURNAL_BYTES: u64 = 8 << 20;
 
 /// A master's log on disk.
@@ -53,7 +54,8 @@ pub(super) fn open(
             Err(error) => return Err(Failure::run(format!("{}: {error}", path.display()))),
         },
         Content::Damaged(why) => {
-            // Start without the snapshot. The journal shows whether it was needed.
+            // Continue without the damaged snapshot. Reading the journal will show whether the log
+            // depends on it.
             tracing::error!(%why, "the disk is damaged");
             None
         }
@@ -86,8 +88,8 @@ pub fn records(found: &WalContents) -> Result<Recovered, Failure> {
 
 fn decode(payload: &[u8], index: usize) -> Result<Write, Failure> {
     version_1::master_write(payload).map_err(|error| {
-        // The record is not damaged, because its checksum is right. Another build wrote it, so a
-        // copy from another master would not help.
+        // The checksum is correct, so the record is not damaged: a different build wrote it.
+        // Copying the log from another master would not help.
         let why = format!("record {index} of the journal cannot be read: {error}");
         Failure::run(why)
     })

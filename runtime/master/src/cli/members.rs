@@ -8,7 +8,7 @@ use tepui_node::net::address;
 /// One master of the list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Its number.
+    /// The master's number.
     pub id: u32,
     /// `host:port`.
     pub address: String,

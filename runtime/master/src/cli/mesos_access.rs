@@ -30,7 +30,7 @@ pub(crate) struct MesosAccess {
 }
 
 impl MesosAccess {
-    /// Reads the files. Call it when the host's identity is installed.
+    /// Reads the credentials and ACL files. Call this after the host's identity has been installed.
     pub(super) fn read(&self) -> Result<Option<MesosFiles>, Failure> {
         let given = |flag: &Option<String>, name: &str| {
             let set = |prefix| std::env::var(format!("{prefix}_{name}")).ok();
@@ -68,8 +68,8 @@ pub(super) async fn store(files: Option<Arc<MesosFiles>>, manager: AccessManager
     let mut stored = manager.subscribe();
     let mut is_reported = false;
     loop {
-        // Neither wait can fail, because `leader` and `manager` own the senders. A new cluster
-        // counts as insecure until its initial state is stored.
+        // Neither wait can fail, because `leader` and `manager` own the senders. Wait for the mode
+        // too, because a new cluster counts as insecure until its initial state is stored.
         let _ = stored.wait_for(|access| access.mode != Mode::Open).await;
         let _ = leads.wait_for(|view| *view == LeaderView::ThisMaster).await;
         let principals = manager.access().principals;
@@ -110,7 +110,8 @@ fn changes(files: &MesosFiles, access: &Access, name: String, rights: Rights) ->
     let password = match (files.secret(&name), hash) {
         (Some(secret), Some(hash)) if is_password(secret, hash) => None,
         (Some(secret), _) => Some(secret.to_owned()),
-        // As in Mesos, removing a line and restarting revokes the access.
+        // As in Mesos, removing a principal from the credentials file and restarting the master
+        // revokes the principal's access.
         (None, Some(_)) if files.lacks(&name) => Some(String::new()),
         (None, _) => None,
     };

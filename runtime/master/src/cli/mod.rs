@@ -56,11 +56,12 @@ pub struct Flags {
     #[arg(long, env = "TEPUI_PORT", default_value_t = 5050)]
     pub(crate) port: u16,
     /// This master's number in --masters. Not needed if the list has no numbers: the master then
-    /// finds its own address in it [default: 1].
+    /// looks for its own address in the list [default: 1].
     #[arg(long = "id", env = "TEPUI_ID", value_name = "ID")]
     given_id: Option<u32>,
-    /// All masters: 1=host:port,2=host:port,3=host:port. Without the numbers, they are numbered in
-    /// their order, which must be the same for all. A single master needs no list.
+    /// All masters: 1=host:port,2=host:port,3=host:port. If the numbers are omitted, the masters
+    /// are numbered in the order of the list, which must then be the same on all masters. A single
+    /// master needs no list.
     #[arg(long = "masters", env = "TEPUI_MASTERS", value_name = "MASTERS")]
     #[arg(value_delimiter = ',', value_parser = numbers::listed)]
     listed: Vec<numbers::Listed>,
@@ -77,9 +78,9 @@ pub struct Flags {
     /// The directory for the replicated log.
     #[arg(long = "work_dir", env = "TEPUI_WORK_DIR")]
     pub(crate) work_dir: PathBuf,
-    /// The directory for a few bytes that detect when --work_dir lost its newest data or was
-    /// replaced by an older copy. Never restore this directory from a backup [default:
-    /// /var/lib/tepui for root, else ~/.local/state/tepui].
+    /// The directory for small marker files, which let the master detect that --work_dir has lost
+    /// its newest data or was replaced by an older copy. Never restore this directory from a backup
+    /// [default: /var/lib/tepui for root, else ~/.local/state/tepui].
     #[arg(long = "state_dir", env = "TEPUI_STATE_DIR")]
     pub(crate) state_dir: Option<PathBuf>,
     /// The region and zone of the masters, as Mesos' DomainInfo in JSON. Agents of other regions
@@ -134,7 +135,8 @@ pub struct Flags {
     /// stops.
     #[arg(long = "fail_if_removed", hide = true)]
     fail_if_removed: bool,
-    /// The settings of this host that joining hosts copy. The master only shows them in /flags.
+    /// The settings that new hosts copy from this host when they join. The master does not use
+    /// them, but only publishes them in /flags.
     #[arg(long = "cluster_settings", hide = true)]
     cluster_settings: Option<String>,
     /// How long a framework may hold an offer before the offer is rescinded [default: forever].
@@ -260,7 +262,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
 }
 
 impl Flags {
-    /// The configuration of the master's state machine, checked.
+    /// Builds and validates the configuration of the master's state machine.
     fn config(&self) -> Result<Config, Failure> {
         let members = self.members()?.into_iter().map(|member| MasterInfo {
             id: MasterId(member.id),
@@ -312,9 +314,9 @@ impl Flags {
             .state_dir
             .clone()
             .unwrap_or_else(process::default_state_dir);
-        // An agent may have its work directory below this directory, so its tasks must be able to
-        // traverse it. A failure to create the directory is reported when the first mark is
-        // written.
+        // An agent's work directory may be below the state directory, so the agent's tasks must be
+        // able to traverse the state directory. A failure to create it is reported later, when the
+        // journal's first marker file is written there.
         if std::fs::create_dir(&state_dir).is_ok() {
             let passable = std::os::unix::fs::PermissionsExt::from_mode(0o711);
             let _ = std::fs::set_permissions(&state_dir, passable);
@@ -364,7 +366,8 @@ impl Flags {
 
     fn name(&self) -> String {
         match self.has_roster() {
-            // The log file is opened before the number is known.
+            // The master's number comes from ZooKeeper, and is not known yet when the log file is
+            // opened.
             true => String::from("master"),
             false => format!("master-{}", self.id),
         }

@@ -59,7 +59,8 @@ impl Flags {
         })
     }
 
-    /// The number of the only master whose address is this process's.
+    /// Finds this master's number: that of the single entry in `masters` whose address points to
+    /// this process.
     fn find_id(&self, masters: &[Member]) -> Result<u32, Failure> {
         let port = self.listen.advertise_port.unwrap_or(self.port);
         let ip = self.listen.advertise_ip.unwrap_or(self.listen.ip);
@@ -87,9 +88,10 @@ impl Flags {
     }
 }
 
-/// Whether a process that listens at `own` is reached at `listed`.
+/// Whether a connection to the address `listed` reaches a process that listens on `own`.
 fn is_reached_at(own: IpAddr, listed: IpAddr) -> bool {
-    // Only an address of this host can be bound.
+    // A wildcard listener is reachable at every address of this host. Binding to `listed` succeeds
+    // only if it is such an address.
     own == listed || (own.is_unspecified() && UdpSocket::bind(SocketAddr::new(listed, 0)).is_ok())
 }
 

@@ -1,17 +1,20 @@
-//! Masters that have `--zk` and `--quorum`, but no `--masters`, agree on that list in ZooKeeper.
+//! Masters that have `--zk` and `--quorum`, but no `--masters`, agree on the list of masters in
+//! ZooKeeper.
 //!
-//! The list, the *roster*, is one persistent node. Until it exists, each new master keeps an
-//! ephemeral node as a candidate. These rules prevent a second cluster:
+//! This list, the *roster*, is one persistent node. Until it exists, each new master registers as a
+//! candidate with an ephemeral node. These rules prevent a second cluster:
 //!
 //! - Only one candidate can create the roster, and only the masters in it start.
-//! - The log begins only when all masters of the roster have an empty disk. So a master that lost
-//!   its disk gets its old number, and joins the others.
-//! - Members store the roster in their work directory. They start without ZooKeeper, and write the
-//!   roster again if ZooKeeper has lost it. Candidates leave them a session timeout for that.
+//! - The replicated log is created only when all masters of the roster have an empty disk. So a
+//!   master that lost its disk gets its old number, and joins the others.
+//! - Members store the roster in their work directory. They can start without ZooKeeper, and
+//!   restore the roster if ZooKeeper has lost it. Candidates wait for one session timeout, to give
+//!   members time to do so.
 //! - No roster is created while a leader is published, or by a master that has a log.
-//! - A master that would run alone first looks for a roster, and with `--quorum=1` for a leader.
-//! - A master stops when it finds another cluster at the path, as after ZooKeeper lost its data or
-//!   could not be reached. The cluster in ZooKeeper stays: agents and schedulers already use it.
+//! - A master that would run alone first looks for a roster and, with `--quorum=1`, for a leader.
+//! - A master stops when it finds another cluster at the path, which can happen after ZooKeeper
+//!   lost its data or was unreachable. The cluster that is in ZooKeeper keeps running, because
+//!   agents and schedulers already use it.
 
 use super::{Flags, Member, owner};
 use crate::zookeeper::acls;
@@ -41,7 +44,8 @@ const ROUND_TIMEOUT: Duration = Duration::from_secs(4);
 /// The list of masters, stored as JSON in ZooKeeper and on disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Roster {
-    /// The cluster's ID from the log's membership. This and `epoch` are zero until the log has one.
+    /// The cluster's ID from the log's membership. This field and `epoch` are zero until the log
+    /// has a membership.
     cluster: u64,
     epoch: u64,
     masters: BTreeMap<u32, String>,
@@ -81,8 +85,8 @@ struct Registrar {
     logged: String,
     /// The candidates for the roster, and when that list last changed.
     candidates: (Vec<String>, Instant),
-    /// For a lone master: another leader that is published at its path, and when that was first
-    /// seen.
+    /// Only for a master that runs alone: the address of another leader that is published at the
+    /// same ZooKeeper path, and when that leader was first seen.
     rival: Option<(String, Instant)>,
 }
 
@@ -102,7 +106,8 @@ impl Flags {
         self.work_dir.join("roster")
     }
 
-    /// This master's number, and the roster as its own log last had it.
+    /// Reads this master's number and the roster from the work directory. The stored roster
+    /// reflects the latest membership in this master's log.
     fn stored_roster(&self) -> Result<Option<(u32, Roster)>, Failure> {
         let path = self.roster_file();
         let read = match std::fs::read(&path) {
@@ -123,7 +128,8 @@ impl Flags {
         replaced::write(&self.roster_file(), &bytes).map_err(|why| Failure::run(why.to_string()))
     }
 
-    /// These flags, with the masters of the roster. Waits for the roster at the first start.
+    /// Returns a copy of these flags with the roster as the list of masters. On the first start,
+    /// this waits until the roster exists in ZooKeeper.
     pub(super) async fn with_roster(&self) -> Result<Flags, Failure> {
         let mut registrar = Registrar::new(self.clone());
         let (id, mut roster) = match self.stored_roster()? {
@@ -133,10 +139,11 @@ impl Flags {
                 None => return Ok(self.clone()),
             },
             None if owner::is_known(&self.work_dir) => return Err(registrar.has_log()),
-            // The others may have begun without this master, if ZooKeeper has lost the roster.
+            // Do not rely on a stored roster yet: if ZooKeeper has lost it, the other masters may
+            // have formed a cluster without this one.
             stored => registrar.find(stored.map(|(_, roster)| roster)).await?,
         };
-        // The address may have changed since the last start.
+        // This master's address may have changed since the last start.
         roster.masters.insert(id, registrar.me);
         let list = roster.list();
         let majority = roster.masters.len() / 2 + 1;
@@ -155,21 +162,23 @@ impl Flags {
         })
     }
 
-    /// Keeps the roster up to date, on disk and in ZooKeeper, until the node ends. Fails if the
-    /// path belongs to another cluster.
+    /// Keeps the roster up to date, on disk and in ZooKeeper, until the master's node stops. Fails
+    /// if the ZooKeeper path belongs to another cluster.
     pub(super) async fn keep_roster(self, node: Handle<MasterNode>) -> Result<(), Failure> {
         let has_roster = self.has_roster();
         let mut stored = None;
         let mut registrar = Registrar::new(self);
         while let Some(own) = node.inspect(Roster::of).await {
             if !has_roster {
-                // Once masters were added, one of them may be the leader.
+                // Look for a rival only while this is the only master. Once masters have been
+                // added, another published leader may be a member of the same cluster.
                 if own.masters.len() == 1
                     && let Some(theirs) = registrar.look_around().await?
                 {
                     return Err(registrar.is_second(&theirs.list()));
                 }
-            // While a master replays the log, its membership may be one from before it was added.
+            // Skip a membership without this master. While the master replays the log, it may see
+            // memberships from before it was added.
             } else if own.masters.contains_key(&registrar.flags.id) {
                 if stored.as_ref() != Some(&own) {
                     match registrar.flags.store_roster(registrar.flags.id, &own) {
@@ -237,7 +246,7 @@ impl Registrar {
         ))
     }
 
-    /// Logs the text, unless it was also the last one.
+    /// Logs a warning, unless the previous warning had the same text.
     fn warn(&mut self, text: String) {
         if text != self.logged {
             tracing::warn!("{text}");
@@ -246,11 +255,13 @@ impl Registrar {
     }
 
     fn check<T>(&mut self, round: Result<T, Error>) -> Option<T> {
-        // The other two errors mean that another master was faster.
+        // `NodeExists` and `BadVersion` only mean that another master wrote first, so they do not
+        // count as failures.
         if let Err(error) = &round
             && !matches!(error, Error::NodeExists | Error::BadVersion)
         {
-            // A ZooKeeper that has lost its data never resumes an old session.
+            // Start a new session next time: a ZooKeeper that has lost its data never resumes an
+            // old one.
             self.client = None;
             self.candidates.0.clear();
             self.rival = None;
@@ -269,7 +280,8 @@ impl Registrar {
         }
         let connector = Client::connector().with_session_timeout(self.flags.zk_session_timeout);
         let client = self.zk.sign_in(connector).connect(&self.zk.servers).await?;
-        // A lone master only reads.
+        // A master that runs alone, without a roster, only reads from ZooKeeper and creates
+        // nothing.
         if self.flags.has_roster() {
             let persistent = CreateMode::Persistent.with_acls(acls(&self.zk));
             let directory = self.zk.child(CANDIDATES);
@@ -290,7 +302,8 @@ impl Registrar {
         }
     }
 
-    /// Fails unless the node still has this version; `None` stands for a missing node.
+    /// Writes the roster to ZooKeeper. Fails unless its node still has `version` or, if that is
+    /// `None`, does not exist yet.
     async fn write(&mut self, roster: &Roster, version: Option<i32>) -> Result<(), Error> {
         let client = self.client().await?;
         let node = self.zk.child(ROSTER);
@@ -302,7 +315,7 @@ impl Registrar {
         }
     }
 
-    /// The address of the leader that clients find, if it is not this master.
+    /// The address of the leader that is published in ZooKeeper, unless that is this master.
     async fn other_leader(&mut self) -> Result<Option<String>, Error> {
         let client = self.client().await?;
         let names = client.list_children(&self.zk.path).await?;
@@ -314,8 +327,9 @@ impl Registrar {
         Ok(address.filter(|address| *address != self.me))
     }
 
-    /// One round of a lone master. Returns the roster if it exists, and fails if another master
-    /// keeps leading. Errors of ZooKeeper are only logged: a lone master runs without it.
+    /// Checks ZooKeeper once, for a master that runs alone. Returns the roster if it exists, and
+    /// fails if another master remains published as the leader. ZooKeeper's errors are only logged,
+    /// because such a master can run without ZooKeeper.
     async fn look_around(&mut self) -> Result<Option<Roster>, Failure> {
         let round = timeout(ROUND_TIMEOUT, async {
             let roster = self.read().await?.map(|(roster, _)| roster);
@@ -326,7 +340,8 @@ impl Registrar {
         });
         let round = round.await.unwrap_or(Err(Error::Timeout));
         let (roster, leader) = self.check(round).unwrap_or_default();
-        // Without --quorum, --zk only publishes the leader.
+        // Another leader counts as a rival only with --quorum. Without that flag, --zk is used only
+        // to publish the leader.
         let leader = match leader {
             Some(leader) if roster.is_none() && self.flags.quorum.is_some() => leader,
             _ => {
@@ -354,15 +369,16 @@ impl Registrar {
         loop {
             match self.look_around().await? {
                 Some(theirs) if !is_new => return Err(self.is_second(&theirs.list())),
-                // Wait only if this master is new. For an existing master, only its log shows
-                // whether it shares a cluster with that leader.
+                // Wait for the other leader to disappear only if this master is new. An existing
+                // master may be in the same cluster as that leader, which only its log can show.
                 None if is_new && self.rival.is_some() => sleep(PAUSE).await,
                 roster => return Ok(roster),
             }
         }
     }
 
-    /// Waits until the roster exists, and stores it. `stored` is that of an interrupted start.
+    /// Waits until the roster exists in ZooKeeper, and stores it on disk. `stored` is the roster
+    /// that an earlier, interrupted start left on disk.
     async fn find(&mut self, stored: Option<Roster>) -> Result<(u32, Roster), Failure> {
         let roster = loop {
             let round = timeout(ROUND_TIMEOUT, self.apply(stored.as_ref())).await;
@@ -387,7 +403,8 @@ impl Registrar {
         Ok((id, roster))
     }
 
-    /// One round of a candidate. Returns the roster if it exists.
+    /// Makes one attempt to find or create the roster, with this master as a candidate. Returns the
+    /// roster if it exists.
     async fn apply(&mut self, stored: Option<&Roster>) -> Result<Option<Roster>, Error> {
         if let Some((roster, _)) = self.read().await? {
             return Ok(Some(roster));
@@ -406,7 +423,8 @@ impl Registrar {
         let ephemeral = CreateMode::Ephemeral.with_acls(acls(&self.zk));
         let node = format!("{directory}/{prefix}{}", self.me);
         match client.create(&node, &[], &ephemeral).await {
-            // The node of an earlier process counts as well, until its session expires.
+            // A candidate node that this master's previous process left behind works just as well,
+            // until its session expires.
             Ok(_) | Err(Error::NodeExists) => {}
             Err(error) => return Err(error),
         }
@@ -438,14 +456,15 @@ impl Registrar {
             self.candidates = (all, Instant::now());
         } else if all.len() == needed && self.candidates.1.elapsed() > self.flags.zk_session_timeout
         {
-            // By now, the nodes of candidates that had died have expired.
+            // The list has been unchanged for a session timeout, so the nodes of any dead
+            // candidates have expired.
             self.write(&Roster::new((1..).zip(all)), None).await?;
         }
         Ok(None)
     }
 
-    /// One round of a member: writes its `own` roster, if that in ZooKeeper is missing or older.
-    /// Returns the roster of another cluster.
+    /// Writes this member's `own` roster to ZooKeeper, if the roster there is missing or older. If
+    /// the roster there belongs to another cluster, returns that roster.
     async fn publish(&mut self, own: &Roster) -> Result<Option<Roster>, Error> {
         let Some((mut theirs, version)) = self.read().await? else {
             return self.write(own, None).await.map(|()| None);
@@ -454,7 +473,8 @@ impl Registrar {
         let is_same_cluster = own.epoch > 0 && theirs.cluster == own.cluster;
         let is_listed = theirs.masters.get(&id) == Some(&self.me);
         if is_same_cluster && theirs.epoch >= own.epoch {
-            // Each master corrects only its own address, so that two never undo each other's write.
+            // Each master corrects only its own address, so that two masters never undo each
+            // other's writes.
             match theirs.masters.get_mut(&id) {
                 Some(address) if !is_listed => address.clone_from(&self.me),
                 _ => return Ok(None),

@@ -12,7 +12,8 @@ use tepui_node::cli::Failure;
 use tepui_node::cli::security::{Applicant, Part, Security};
 use tepui_node::net::find::Masters;
 
-/// Certificates count whole seconds, and a renewal takes up to one.
+/// The shortest allowed lifetime. Certificate validity has a resolution of one second, and a
+/// renewal takes up to a second.
 const LIFETIME_MIN: Duration = Duration::from_secs(4);
 
 /// Reads `--certificate_lifetime`.
@@ -28,12 +29,13 @@ impl Flags {
     fn certified_names(&self) -> Result<Vec<String>, Failure> {
         let address = self.address()?;
         let mut names = self.listen.certified_names();
-        // Clients are redirected to the address in the list.
+        // Add this master's host from `--masters`, because clients are redirected to that address.
         names.extend(address.rsplit_once(':').map(|(host, _)| host.to_owned()));
         Ok(names)
     }
 
-    /// Installs this master's identity, if it has one or can join.
+    /// Installs this master's TLS identity, if the host already has one or can get one by joining a
+    /// secure cluster.
     pub(super) fn start_security(&self) -> Result<Security, Failure> {
         let members = self.members()?.into_iter();
         self.security.start(&Applicant {

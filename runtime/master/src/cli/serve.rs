@@ -1,4 +1,4 @@
-//! Starts the parts of a master, in their order.
+//! Starts the components of a master in the required order.
 
 use super::mesos_access::store;
 use super::{Flags, agreement, owner};
@@ -34,7 +34,7 @@ use tokio::net::TcpListener;
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::{Notify, mpsc};
 
-/// How many broken connections may wait until the node is informed about them.
+/// The capacity of the queue that reports broken connections to the node.
 const BROKEN_MAX: usize = 64;
 
 /// Finds the other masters if they are not listed, and then runs this one.
@@ -52,9 +52,9 @@ pub(super) async fn start(flags: &Flags, serving: Runtime) -> Result<ExitCode, F
     serve(flags, &mut signals, serving).await
 }
 
-/// Runs a master until it ends. Requests of clients are handled by the runtime `serving`. The node,
-/// its disk and its connections to other masters use the runtime of this function, so that clients
-/// can never delay an election.
+/// Runs a master until it stops. Client requests are handled on the runtime `serving`. The node,
+/// its disk and its connections to other masters use the runtime that this function runs on, so
+/// that clients can never delay an election.
 async fn serve(
     flags: &Flags,
     signals: &mut Signals,
@@ -130,7 +130,8 @@ async fn serve(
             return Err(failure);
         }
         _ = signals.next() => {
-            // Keep the node running until it receives the request to stop: its queue may be full.
+            // Keep running the node while the stop request is sent: the node's queue may be full,
+            // and the request could not be queued otherwise.
             tokio::join!(node.stop(), running).1
         }
     };

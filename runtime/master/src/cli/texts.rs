@@ -1,5 +1,5 @@
-//! A master's flags, in the format in which Mesos' masters show them to tools: the flags that Tepui
-//! has, and those of Mesos for which Tepui always behaves as by default.
+//! A master's flags, in the format in which Mesos' masters show them to tools. The list has Tepui's
+//! own flags, and the flags of Mesos for which Tepui has a fixed behavior.
 
 use super::Flags;
 use crate::http::operator::events::LISTENERS_MAX;
@@ -27,12 +27,12 @@ const ALWAYS: [(&str, &str); 27] = [
     // Only programs that link Mesos' driver use this flag.
     ("initialize_driver_logging", "true"),
     ("log_auto_initialize", "true"),
-    // Log lines wait for a few milliseconds at most.
+    // Tepui buffers log lines for a few milliseconds at most.
     ("logbufsecs", "0"),
     ("memory_profiling", "false"),
     ("quiet", "false"),
     ("registry", "replicated_log"),
-    // An agent may return even if the registry has no entry for it any more.
+    // An agent may register again even if its entry has been removed from the registry.
     ("registry_strict", "false"),
     ("require_agent_domain", "false"),
     ("role_sorter", "drf"),
@@ -60,7 +60,8 @@ pub(super) fn of(flags: &Flags, config: &Config) -> BTreeMap<String, String> {
     all
 }
 
-/// The flags of this process whose values are not in the master's configuration, given or default.
+/// The flags of this process that are not part of the master's `Config`, each with its given or
+/// default value.
 fn given(flags: &Flags) -> BTreeMap<String, String> {
     let mut all = BTreeMap::new();
     let mut set = |name: &str, value: String| all.insert(name.to_owned(), value);
@@ -166,8 +167,8 @@ fn configured(config: &Config) -> Vec<(&'static str, String)> {
             "registry_max_agent_count",
             registry.gc_count_max.to_string(),
         ),
-        // A new leader does not fetch the registry: it has the whole registry once its own first
-        // record is stored. So the time limit for this record applies.
+        // A new leader does not fetch the registry: it has the whole registry as soon as it has
+        // stored its first log record. So report the timeout for storing that record.
         ("registry_fetch_timeout", time(registry.store_timeout)),
     ];
     if let Some(timeout) = leading.offer_timeout {

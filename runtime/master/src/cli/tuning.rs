@@ -10,8 +10,8 @@ use tepui_mesos::duration;
 /// longer than simulated ones.
 const TIMEOUT_FACTOR: u32 = 3;
 
-/// Flags with defaults that suit most clusters. Flags that Mesos has too have the same defaults
-/// there.
+/// Flags with defaults that suit most clusters. A flag that also exists in Mesos has the same
+/// default as in Mesos.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct Tuning {
     /// The time between a leader's heartbeats to the other masters [default: 150ms].
@@ -27,7 +27,8 @@ pub(crate) struct Tuning {
     )]
     log_lease_timeout: Option<Duration>,
     /// A master starts an election when it has received nothing from the leader for a random time
-    /// between this and twice this. If the connection breaks, it does not wait [default: 900ms].
+    /// between this value and twice this value. If its connection to the leader breaks, it starts
+    /// at once [default: 900ms].
     #[arg(long = "log_election_timeout", env = "TEPUI_LOG_ELECTION_TIMEOUT",
           value_parser = duration::parse)]
     log_election_timeout: Option<Duration>,
@@ -46,8 +47,8 @@ pub(crate) struct Tuning {
     #[arg(long = "registry_max_agent_age", env = "TEPUI_REGISTRY_MAX_AGENT_AGE",
           value_parser = duration::parse)]
     registry_max_agent_age: Option<Duration>,
-    /// The largest number of unreachable agents in the registry, and also of gone ones [default:
-    /// 102400].
+    /// The maximum number of unreachable agents in the registry. The same limit applies separately
+    /// to gone agents [default: 102400].
     #[arg(
         long = "registry_max_agent_count",
         env = "TEPUI_REGISTRY_MAX_AGENT_COUNT"
@@ -105,8 +106,8 @@ impl Tuning {
         log.election_timeout_min = or_scaled(log.election_timeout_min, self.log_election_timeout);
         log.election_timeout_max = 2 * log.election_timeout_min;
         if let Some(timeout) = self.registry_store_timeout {
-            // The log has a timeout of its own for writes, after which the leader steps down. It
-            // must not expire earlier than that of the registry.
+            // The log has its own timeout for writes, after which the leader steps down. That
+            // timeout must not be shorter than the registry's.
             log.store_timeout = log.store_timeout.max(timeout);
         }
         let registry = &mut config.registry;
@@ -158,7 +159,7 @@ fn rate_limit(text: &str) -> Result<RateLimit, String> {
     Ok(RateLimit { permits, per })
 }
 
-/// Reads a percentage as Mesos writes it; fractions of a percent do not count.
+/// Parses a percentage in Mesos' format. Fractions of a percent are ignored.
 fn percentage(text: &str) -> Result<u8, String> {
     let number = text.strip_suffix('%').map(str::trim);
     let number = number.and_then(|number| number.parse::<f64>().ok());

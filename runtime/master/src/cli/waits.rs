@@ -5,8 +5,8 @@ use std::time::Duration;
 use tepui_core::master::leading::Config;
 use tepui_mesos::duration;
 
-/// The minimum of the automatic timeout. With very short pings, running agents would otherwise not
-/// find a new leader in time.
+/// The lower bound of the timeout that `auto` derives from the ping settings. Without it, very
+/// short ping timeouts would leave running agents too little time to find a new leader.
 const AUTO_MIN: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug)]
@@ -17,10 +17,10 @@ enum FailoverTimeout {
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct Waits {
-    /// A shorter --agent_reregister_timeout for use after a change of leader, unless all masters
-    /// have just started or more than half of the agents are missing. With auto, it equals the time
-    /// that pings may stay unanswered, unless --agent_reregister_timeout is given [default: not
-    /// shortened; with 'tepui start', auto].
+    /// A shorter --agent_reregister_timeout that applies after a change of leader, unless all
+    /// masters have just started or more than half of the agents are missing. 'auto' selects the
+    /// total time that an agent's pings may go unanswered, unless --agent_reregister_timeout is
+    /// given [default: not shortened; with 'tepui start', auto].
     #[arg(long = "agent_failover_timeout", env = "TEPUI_AGENT_FAILOVER_TIMEOUT",
           value_parser = failover_timeout)]
     agent_failover_timeout: Option<FailoverTimeout>,

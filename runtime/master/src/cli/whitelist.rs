@@ -22,13 +22,15 @@ const BYTES_MAX: u64 = 4 << 20;
 /// The text of the file, or why it cannot be read.
 type Contents = Result<String, String>;
 
-/// Watches the file. It queues the first list, so call it before agents can connect. A missing or
-/// invalid file is not an error: as in Mesos, the master starts without it.
+/// Watches the whitelist file. This queues the initial list for the master, so call it before
+/// agents can connect. A missing or invalid file is not an error: as in Mesos, the master starts
+/// without a whitelist.
 pub(super) async fn watch(flag: Option<&OsStr>, node: &Handle<MasterNode>) -> Result<(), Failure> {
     let Some(path) = flag.and_then(path_of).map(Path::to_owned) else {
         return Ok(());
     };
-    // Use the first read at once: even a partial list is better than offering all agents.
+    // Use the first read without waiting for a second one to confirm it: even a partial list is
+    // better than offering all agents.
     let first = read(&path);
     if let Some(hosts) = report(&path, &first) {
         node.input(Input::Whitelist(hosts)).await;
@@ -84,7 +86,7 @@ fn parse(text: &str) -> Whitelist {
     )
 }
 
-/// Logs new contents, and returns their list if there is one.
+/// Logs that the file has changed, and returns the new whitelist if the contents could be used.
 fn report(path: &Path, contents: &Contents) -> Option<Whitelist> {
     let path = path.display();
     let hosts = contents.as_deref().map(parse);
@@ -101,8 +103,8 @@ fn report(path: &Path, contents: &Contents) -> Option<Whitelist> {
     hosts.ok()
 }
 
-/// Waits until a change of the file is complete. Satellite empties the file and then writes it in
-/// place, so a single read may see a partial list.
+/// Detects when a change of the file is complete. Satellite, a monitoring tool for Mesos, empties
+/// the file and then writes it in place, so a single read may see a partial list.
 struct Reads {
     used: Contents,
     last: Contents,
@@ -116,7 +118,8 @@ impl Reads {
         }
     }
 
-    /// Returns the contents if they are new, and the same as in the read before.
+    /// Records one read. Returns the contents once two consecutive reads agree on them, if they
+    /// differ from the contents returned last.
     fn add(&mut self, contents: Contents) -> Option<&Contents> {
         if contents != self.last {
             self.last = contents;

@@ -120,8 +120,8 @@ pub struct Framework {
     offers_accepted: u64,
     offers_declined: u64,
     offers_rescinded: u64,
-    /// In the order of [`TaskState::ALL`]: how many tasks are in a state or, if it is terminal,
-    /// have reached it.
+    /// One count per state, in the order of [`TaskState::ALL`]: the number of tasks currently in
+    /// the state or, for a terminal state, the number that have ever reached it.
     tasks: [u64; TaskState::ALL.len()],
 }
 
@@ -180,7 +180,8 @@ impl Frameworks {
             }
             return;
         };
-        // A framework of an earlier leader is added when its subscription succeeds.
+        // The framework subscribed with an earlier leader, and has no counters here yet. They are
+        // created when its subscription succeeds.
         if matches!(call, Call::Subscribe { .. }) && !self.by_id.contains_key(id) {
             self.nameless.insert(peer);
             return;
@@ -227,7 +228,8 @@ impl Frameworks {
         }
     }
 
-    /// Counts the heartbeat that begins a scheduler's stream. It does not come from the core.
+    /// Counts the first heartbeat on a scheduler's stream. That heartbeat does not come from the
+    /// core, so it is not counted with the core's events.
     pub fn greeted(&mut self, id: &FrameworkId) {
         if let Some(framework) = self.by_id.get_mut(id) {
             framework.events[HEARTBEAT] += 1;

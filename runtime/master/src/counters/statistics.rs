@@ -23,13 +23,13 @@ pub(super) struct Accepting {
     operations: Vec<usize>,
 }
 
-/// Counters of the current leadership, which are cleared when it ends, and durations, which are
-/// kept.
+/// A leader's counters and measured durations. The counters are cleared when this master loses the
+/// leadership; the durations are kept.
 #[derive(Clone, Debug, Default)]
 pub struct LeaderStatistics {
     /// The counters of each framework.
     pub frameworks: Frameworks,
-    /// How many operations of each name ended in each way.
+    /// The number of finished operations, by operation name and final state.
     pub operations_ended: BTreeMap<(String, OperationState), u64>,
     /// Handling time of the inputs that ran an allocation cycle. Almost all of it is the cycle.
     pub allocation_run: Timings,

@@ -29,8 +29,9 @@ impl Timings {
         self.milliseconds.push_back(milliseconds);
     }
 
-    /// Passes the last duration to `add` under `name`, and statistics below `name`. Without any
-    /// duration all of them are 0, because exporters expect every name on every master.
+    /// Passes the last duration to `add` under `name`, and the statistics under names that start
+    /// with `name`. If nothing was measured yet, all values are 0, because exporters expect every
+    /// name on every master.
     pub fn collect(&self, name: &str, add: &mut impl FnMut(&str, f64)) {
         add(name, self.milliseconds.back().copied().unwrap_or(0.0));
         add(&format!("{name}/count"), self.milliseconds.len() as f64);

@@ -21,8 +21,8 @@ pub struct Cluster {
     pub agents: Vec<UsageSums>,
     /// The sums of each framework, in the snapshot's order.
     pub frameworks: Vec<UsageSums>,
-    /// The sums of roles from the unfiltered snapshot. Set only if this snapshot is filtered, and
-    /// so cannot provide them.
+    /// The sums for each role, computed before the snapshot was filtered for a caller. Set only for
+    /// a filtered snapshot, which lacks the data to compute them.
     pub roles: Option<BTreeMap<Role, RoleSums>>,
     places: HashMap<AgentId, usize>,
     /// The executors of each framework: the agent's index in the snapshot, and the executor's index
@@ -56,8 +56,8 @@ pub fn place(state: TaskState) -> usize {
     found.expect("the list contains every state")
 }
 
-/// Adds `part` to `sum`. Items that cannot be added are left out. This does not happen to resources
-/// that belong to one agent.
+/// Adds `part` to `sum`, skipping items that conflict with it. Resources from a single agent never
+/// conflict.
 pub fn include(sum: &mut Resources, part: &Resources) {
     for item in part.iter() {
         let _ = sum.include(item);
@@ -173,7 +173,8 @@ impl Cluster {
         }
     }
 
-    /// Whether an agent is active: connected, not full, and not deactivated by an operator.
+    /// Whether an agent is active: it is connected, its disk is not full, and no operator has
+    /// deactivated it.
     #[must_use]
     pub fn is_active(&self, agent: &AgentPart) -> bool {
         agent.connected && !agent.full && !self.settings.marks.contains_key(&agent.id)

@@ -60,8 +60,8 @@ impl Leader {
     }
 }
 
-/// The leader, if it is known and is not this master. The log may name this master before it has
-/// taken over.
+/// The leader, if it is known and is not this master. The log may already name this master as the
+/// leader while this master is still taking over.
 #[must_use]
 pub fn other_leader(node: &MasterNode) -> Option<&MasterInfo> {
     let leader = node.leader()?;

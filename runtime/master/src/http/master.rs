@@ -45,7 +45,7 @@ pub struct MasterHttp {
     pub node: Handle<MasterNode>,
     /// The current leader.
     pub leader: Leader,
-    /// Which masters respond while there is no leader.
+    /// Tracks which masters respond while there is no leader.
     pub absence: super::ui::absence::Absence,
     /// Facts that never change.
     pub about: Arc<About>,
@@ -92,7 +92,7 @@ impl Taken {
         })
     }
 
-    /// Computes the sums of what `caller` may see, which takes time.
+    /// Filters the snapshot to what `caller` may see, and computes its sums. This is slow.
     #[must_use]
     pub fn sums(self, caller: &Caller) -> Cluster {
         let whole = Cluster::new(self.snapshot, self.settings);

@@ -44,7 +44,7 @@ pub struct Master {
 /// All masters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Masters {
-    /// The number of changes so far.
+    /// How many times the set of masters has changed.
     pub epoch: u64,
     /// How many masters must be up for the cluster to work.
     pub quorum: usize,
@@ -63,7 +63,7 @@ pub struct Masters {
 pub enum Wanted {
     /// Add a master.
     Add {
-        /// The master's number, which no master may ever have had.
+        /// The new master's number. It must never have been used by another master.
         id: u32,
         /// The master's address, `host:port`.
         address: String,
@@ -154,8 +154,8 @@ async fn registry(State(master): State<MasterHttp>) -> Response {
         return elsewhere;
     }
     let taken = master.node.inspect(|node| {
-        // A master that was paused may notice only now that it no longer leads. Its registry then
-        // lacks the latest writes.
+        // Check the leadership again. A master whose process was paused may notice only now that it
+        // no longer leads, and its registry then lacks the latest writes.
         node.leading()?;
         let members = node.log().membership().clone();
         // The clone is cheap: large parts are shared.
@@ -183,7 +183,8 @@ async fn registry(State(master): State<MasterHttp>) -> Response {
 async fn change(master: &MasterHttp, caller: &Caller, request: Request) -> Response {
     let kind = request.headers().get(header::CONTENT_TYPE);
     if kind.is_none_or(|kind| kind.as_bytes() != b"application/json") {
-        // Browsers let any web page send other content types without a preflight request.
+        // Require JSON to prevent cross-site requests: browsers let any web page send some other
+        // content types without a CORS preflight.
         let why = "Expecting 'Content-Type: application/json'.";
         return text(StatusCode::UNSUPPORTED_MEDIA_TYPE, why);
     }

@@ -18,7 +18,8 @@ pub fn need(head: &Parts) -> Option<Need> {
     web_ui_need(path).or_else(|| mesos_need(&head.method, path))
 }
 
-/// The routes that the web UI's single handler serves, for the gate's list of routes.
+/// The paths that the web UI serves from a single handler. The router cannot enumerate them, so
+/// they are added to the gate's list of routes from here.
 pub fn pages() -> impl Iterator<Item = String> {
     let paths = routes::ROUTES
         .iter()
@@ -55,7 +56,8 @@ fn mesos_need(method: &Method, path: &str) -> Option<Need> {
         // Each call of the operator API has its own action, which the handler checks.
         "/api/v1" | "/api/v1/" | "/api/v1/operator" => Need::Named,
         "/api/v1/scheduler" => Need::Partly(Action::RegisterFrameworks),
-        // Agents list the masters too, and they have no permissions.
+        // Require only authentication: agents also read the list of masters, and they have no
+        // permissions.
         "/masters" if is_read => Need::Named,
         "/state" | "/state-summary" | "/slaves" | "/frameworks" | "/tasks" | "/roles" => {
             Need::Whole(Action::ViewCluster)

@@ -1,4 +1,4 @@
-//! How many bytes the registry has.
+//! The size of the encoded registry.
 
 use parking_lot::Mutex;
 use std::sync::Arc;

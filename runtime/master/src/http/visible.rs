@@ -1,5 +1,5 @@
-//! Removes from Mesos' views what a caller may not see. All of them are written from one snapshot,
-//! so that is filtered, and no view has a filter of its own.
+//! Removes what a caller may not see from Mesos' endpoints. All their responses are built from a
+//! snapshot of the cluster, so the snapshot is filtered once, and no endpoint needs its own filter.
 
 use super::cluster::{Cluster, include};
 use super::roles;
@@ -19,7 +19,7 @@ pub fn role(rights: &Rights, role: &Role) -> bool {
     rights.allows(Action::ViewRoles, &Object::role(role.as_str()))
 }
 
-/// Whether a framework may be viewed. Its tasks need not be.
+/// Whether the caller may view a framework. This does not imply that the caller may view its tasks.
 #[must_use]
 pub fn framework(rights: &Rights, info: &FrameworkInfo) -> bool {
     Owner::stamped(info).is_visible(rights, roles_of(info))
@@ -39,14 +39,14 @@ pub fn resource(rights: &Rights, item: &Resource) -> bool {
     reserved.is_none_or(|reserved| role(rights, reserved))
 }
 
-/// Removes the quotas and weights of other roles.
+/// Removes the quotas and weights of roles that the caller may not view.
 pub fn filter_settings(rights: &Rights, settings: &mut OperatorState) {
     let may_get = |name: &Role| rights.allows(Action::GetQuotas, &Object::role(name.as_str()));
     settings.quotas.retain(|name, _| may_get(name));
     settings.weights.retain(|name, _| role(rights, name));
 }
 
-/// The state of maintenance, without the answers of other frameworks.
+/// The state of maintenance, without the responses of frameworks that the caller may not view.
 #[must_use]
 pub fn maintenance(caller: &Caller, leading: &Leading) -> MaintenanceStatus {
     let mut status = leading.maintenance_status();
@@ -62,7 +62,7 @@ pub fn maintenance(caller: &Caller, leading: &Leading) -> MaintenanceStatus {
     status
 }
 
-/// Removes what is reserved for other roles.
+/// Removes the resources that are reserved for roles that the caller may not view.
 pub fn filter_agent(rights: &Rights, agent: &mut AgentPart) {
     agent.total = agent.total.filter(|item| resource(rights, item));
     filter_info(rights, &mut agent.info);
@@ -132,7 +132,7 @@ fn filter_frameworks(rights: &Rights, snapshot: &mut Snapshot) {
     }
 }
 
-/// Allocated resources, without the names of other roles.
+/// Allocated resources, without the names of roles that the caller may not view.
 fn without_roles(rights: &Rights, held: &Resources) -> Resources {
     let held = held.filter(|item| resource(rights, item));
     let is_own = |item: &Resource| item.kind.allocation.iter().all(|own| role(rights, own));

@@ -20,11 +20,12 @@ use tepui_security::token::{self, TICKET_PREFIX, Token};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-/// How long a follower waits for a token that the leader may have just created.
+/// How long a follower waits for an unknown token to be replicated, in case the leader has just
+/// created it.
 const LAG: Duration = Duration::from_secs(1);
 
-/// How long a password waits for its turn. Only one is hashed at a time, so wrong ones cost at
-/// most one core.
+/// How long a password check may wait in the queue. Only one password is hashed at a time, so a
+/// flood of wrong passwords uses at most one core.
 const HASH_QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The maximum number of cached password checks.
@@ -48,8 +49,8 @@ pub(super) struct Authenticator {
     checked: Mutex<HashMap<[u8; 32], (u64, Identity)>>,
 }
 
-/// The content of a ticket. It holds no permissions of its own, so deleting the token invalidates
-/// it.
+/// The content of a ticket: a short-lived stand-in for a token, which only one server accepts. A
+/// ticket has no permissions of its own, so deleting its token invalidates it.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Ticket {
     pub(super) token: TokenId,
@@ -151,8 +152,8 @@ impl Authenticator {
         self.replica.0.borrow().clone()
     }
 
-    /// Returns the access state once `lists` holds for it, or once this master can be sure that it
-    /// will not hold.
+    /// Returns the access state as soon as the predicate `lists` is true for it. If the predicate
+    /// is false, a master that may lag behind the leader first waits briefly for updates.
     async fn caught_up(&self, lists: impl Fn(&Access) -> bool) -> Result<Access, Denied> {
         let is_sure = |access: &Access| {
             lists(access) || access.revision > 0 && self.leader.view() == LeaderView::ThisMaster
@@ -311,8 +312,8 @@ impl Authenticator {
 }
 
 impl IdentityProvider for Authenticator {
-    /// Also considers this host's identity, because the log is empty before the initial state is
-    /// stored, and after a disk was replaced.
+    /// The security mode. It also depends on whether this host has an identity, because the log is
+    /// empty before the initial state is stored, and after a disk was replaced.
     fn mode(&self) -> Mode {
         self.replica.0.borrow().mode.max(security::mode())
     }

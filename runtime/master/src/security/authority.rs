@@ -13,7 +13,7 @@ use tepui_security::certificates::{self, Authority};
 use tepui_security::directory;
 use tepui_security::seal::{self, ClusterKey};
 
-/// How long a master may take to show its certificate.
+/// How long another master may take to present its certificate.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The current CA, which signs new certificates.
@@ -158,7 +158,8 @@ pub(super) async fn enable(call: &SecurityRequest) -> Outcome<Issued> {
     Ok(issued)
 }
 
-/// Refuses if there are `nodes`, unless the caller forces the change.
+/// Refuses the change if `nodes`, the nodes that it would lock out, is not empty, unless the caller
+/// forces it.
 fn refuse_unless_forced(
     call: &SecurityRequest,
     nodes: &[String],
@@ -180,8 +181,8 @@ pub(super) async fn enforce(call: &SecurityRequest) -> Outcome {
                     with a token. --force disconnects them: a framework without TLS then returns \
                     with its principal and secret.";
         refuse_unless_forced(call, &nodes, "These nodes have no identity yet", fix)?;
-        // Masters get their identities automatically, but only while the cluster is being secured.
-        // So even --force requires a majority to have one.
+        // Masters get their identities automatically, but only until the cluster is fully secure.
+        // So even with --force, a majority of the masters must have an identity by now.
         let masters = nodes.iter().filter(|node| node.starts_with("master"));
         if masters.count() * 2 >= call.master.security.members().await?.len() {
             let why = "No majority of the masters has an identity yet. Start them, and try again.";
@@ -218,7 +219,8 @@ pub(super) async fn rotate(call: &SecurityRequest) -> Outcome {
         let why = "The cluster has or had a CA with this key: use a new key.";
         return Err(conflict(why));
     }
-    // Hosts use only the first certificate with each subject in a chain.
+    // The new CA needs a unique subject: if several certificates in a chain share a subject, hosts
+    // use only the first.
     let subject = certificates::subject(new.certificate());
     let has_same_subject =
         |one: &access::Authority| certificates::subject(&one.certificate.0) == subject;

@@ -24,11 +24,12 @@ use tokio::time::{sleep, timeout};
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 
-/// How many agents are nudged at once, and how long each may take.
+/// How many agents are nudged (told to renew their certificates) at once, and the timeout for each
+/// request.
 const NUDGES_MAX: usize = 64;
 const NUDGE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The pause before the hosts that are still behind are nudged again.
+/// The pause before hosts that still have a certificate from a previous CA are told again to renew.
 const NUDGE_PAUSE: Duration = Duration::from_secs(5);
 
 /// The maximum total size of the secrets that one change reseals.
@@ -37,7 +38,7 @@ const RESEAL_BYTES_MAX: usize = 256 << 10;
 /// The maximum number of renewals in one change.
 const RENEWALS_MAX: usize = 4_096;
 
-/// Runs for as long as the master does.
+/// Performs the background work until the master stops.
 pub async fn perform_duties(manager: AccessManager) {
     let mut access = manager.subscribe();
     let mut leader = manager.parts.leader.subscribe();
@@ -110,8 +111,8 @@ async fn is_outdated(
 ) -> Result<bool, Refusal> {
     let members = manager.members().await?.into_iter();
     let members = members.map(|one| (one.id.0, one.address));
-    // A renewal without a leader is not recorded, so the registry may still list this host as
-    // behind.
+    // If this master renewed its own certificate without a leader, the renewal was not recorded.
+    // The registry may then still list this host as having a certificate from a previous CA.
     let is_behind = match own.name() {
         Ok(Name::Master { host, .. }) => authority::behind(access).any(|(id, _)| id.0 == host),
         _ => false,
@@ -197,8 +198,9 @@ async fn lead(
     Ok(())
 }
 
-/// Stores many renewals in one change, since each change copies the table of hosts on all masters.
-/// A host whose renewal is lost is still behind, and is nudged again.
+/// Stores many renewals in one change, because each change copies the table of hosts on all
+/// masters. If a renewal is lost, its host still counts as having an old certificate, and is told
+/// to renew again.
 async fn store_renewals(manager: &AccessManager) -> Result<(), Refusal> {
     let access = manager.access();
     let renewed = std::iter::from_fn(|| manager.renewed.lock().pop_first());
@@ -248,8 +250,8 @@ pub(super) fn address(agent: &AgentInfo) -> String {
     }
 }
 
-/// Tells the agents on these hosts, or all agents, to renew. An agent that misses this notices when
-/// a master rejects it, or at its next check.
+/// Tells the agents on these hosts, or all agents, to renew their certificates. An agent that
+/// misses the request renews when a master rejects it, or at its next periodic check.
 pub(super) async fn nudge_agents(manager: AccessManager, hosts: Option<BTreeSet<HostId>>) {
     let agents = manager.parts.node.inspect(|node: &MasterNode| {
         let agents = node.registry().admitted().values();

@@ -22,7 +22,7 @@ use tepui_security::directory::{host_id, new_host};
 use tepui_security::token::{self, Token, seconds};
 use tokio::sync::MutexGuard;
 
-/// How long DNS may take to confirm a name.
+/// The timeout for the DNS lookup that verifies a requested name.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The public key of a request, and its digest.
@@ -189,7 +189,8 @@ fn name_of(HostId(host): HostId, master: Option<MasterId>) -> Name {
     }
 }
 
-/// The number of the member at `address`, or else one that no master ever had.
+/// Chooses the number for a joining master: that of the existing member at `address`, or else a
+/// number that no master has ever had.
 async fn choose_master_id(
     call: &SecurityRequest,
     address: &str,
@@ -200,7 +201,7 @@ async fn choose_master_id(
         (node.masters(), removed)
     });
     let (members, removed) = members.await.ok_or_else(super::ending)?;
-    // Another master may have joined since the request began.
+    // Read the access state again: another master may have joined since the request began.
     let access = call.master.security.access();
     let mut hosts = access.hosts.iter();
     let Some(member) = members.iter().find(|member| member.address == address) else {
@@ -220,8 +221,8 @@ async fn choose_master_id(
     }
 }
 
-/// Admits a new host. Returns its record, the token that admits it, and for a master the lock on
-/// its number.
+/// Admits a new host. Returns the host's record and the token that admits it. For a master, it also
+/// returns the lock that keeps other joining masters from choosing the same number.
 async fn admit<'a>(
     call: &'a SecurityRequest,
     join: &api::Join,

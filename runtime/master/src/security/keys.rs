@@ -31,12 +31,12 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) struct Keyring {
     directory: Directory,
     loaded: Mutex<BTreeMap<u64, ClusterKey>>,
-    /// The next key. It is reused after a failure, so that retries do not fill the directories with
-    /// keys.
+    /// The key for the next rotation. A failed rotation leaves it here for the retry, so that
+    /// retries do not fill the masters' directories with unused keys.
     next: tokio::sync::Mutex<Option<ClusterKey>>,
 }
 
-/// The ids of the keys that `access` needs.
+/// The IDs of the cluster keys that are needed to unseal the values in `access`.
 pub(super) fn needed(access: &Access) -> BTreeSet<u64> {
     let values = access.secrets.values().flat_map(Secret::values);
     let keys = values.map(|(_, value)| value.key);
@@ -71,7 +71,8 @@ impl Keyring {
         Ok(key)
     }
 
-    /// The keys that `access` needs, as far as this master has them.
+    /// The cluster keys that `access` requires, in plain text. Keys that this master lacks are left
+    /// out.
     pub(super) fn reveal(&self, access: &Access) -> Keys {
         let keys = needed(access)
             .into_iter()
@@ -151,8 +152,9 @@ impl AccessManager {
         Ok(all.join_all().await)
     }
 
-    /// Refuses the first change of [`Access`] unless every master can read it. Later changes need
-    /// no check: a master of an earlier release can no longer follow the log by then.
+    /// Before the first change of [`Access`], checks that all masters run a release that can read
+    /// such changes. Later changes need no check, because a master of an earlier release can no
+    /// longer follow the log after the first one.
     pub(super) async fn check_releases(&self) -> Result<(), Refusal> {
         if self.access().revision > 0 {
             return Ok(());
@@ -184,8 +186,8 @@ impl AccessManager {
     ) -> Result<(), Refusal> {
         let mut next = self.keyring.next.lock().await;
         self.check_releases().await?;
-        // The first key precedes the first secret and the CA, and an agent of an earlier release
-        // can use neither.
+        // Refuse to create the first key while an agent of an earlier release is connected. That
+        // key is created for the first secret or the CA, and such an agent supports neither.
         if former.is_none()
             && let Some(ip) = self.parts.connections.outdated_agent()
         {

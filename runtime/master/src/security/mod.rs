@@ -82,7 +82,8 @@ pub struct AccessManager {
     keyring: Arc<Keyring>,
     authenticator: Arc<Authenticator>,
     gate: Gate,
-    /// For each host whose renewal is not stored yet, the number of the CA that signed it.
+    /// For each host whose renewal is not stored yet, the number of the CA that signed its new
+    /// certificate.
     renewed: Arc<Mutex<BTreeMap<HostId, u64>>>,
     /// The cached names of the masters' hosts, and the revision from which they were read.
     masters_names: Arc<Mutex<(u64, Vec<String>)>>,
@@ -124,8 +125,8 @@ impl AccessManager {
         self.parts.replica.0.subscribe()
     }
 
-    /// How many previous values of a secret are kept. It is zero while a master of an earlier
-    /// release answers, because that master could not read the change.
+    /// How many previous values of a secret to keep. It is zero while any master reports an earlier
+    /// release, because that master could not read a change that keeps previous values.
     pub async fn secret_history(&self) -> u8 {
         let writes_as_earlier = tepui_node::format::get().version() < tepui_core::wire::VERSION;
         if self.parts.secret_history == 0 || writes_as_earlier {

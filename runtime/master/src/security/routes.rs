@@ -24,8 +24,8 @@ use tepui_node::http::refusal::IntoAnswer;
 use tepui_node::http::reply::{Answered, json, method_not_allowed, text};
 use tepui_security::api;
 
-/// The maximum body size for an administrator, who may import many principals. Other callers get
-/// the smaller limit below.
+/// The maximum body size for an administrator, who may import many principals at once. Other
+/// callers are limited to `BODY_BYTES_MAX`.
 const ADMIN_BYTES_MAX: usize = 1 << 20;
 const BODY_BYTES_MAX: usize = 16 << 10;
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -165,14 +165,15 @@ pub(crate) async fn json_body(
 ) -> Result<Bytes, Response> {
     let kind = head.headers.get(header::CONTENT_TYPE);
     let is_json = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
-    // Browsers let any web page send other content types without a preflight request.
+    // Require JSON to prevent cross-site requests: browsers let any web page send some other
+    // content types without a CORS preflight.
     if head.method == Method::POST && !is_json {
         let why = "Expecting 'Content-Type: application/json'.";
         return Err(text(StatusCode::UNSUPPORTED_MEDIA_TYPE, why));
     }
     let body = master.bodies.read_within(body, bytes_max, timeout).await?;
-    // Check the mode again: a slow body must not carry the permissions of an insecure cluster into
-    // a secure one.
+    // Check the mode again. The cluster may have become secure while the body was arriving, and the
+    // caller must not keep the unlimited permissions that it had before.
     if Caller::in_head(head).is_open() && master.security.gate.mode() == Mode::Secure {
         let why = "This cluster has become secure: use https and a token.";
         return Err(text(StatusCode::UNAUTHORIZED, why));

@@ -25,7 +25,8 @@ const TICKET_LIFETIME: Duration = Duration::from_secs(300);
 /// not change.
 const WEB_UI_NOTE: &str = "login to the page"; // words: allow
 
-/// Any principal can create links and sessions, so only this many of the newest are kept for each.
+/// Any principal can create login links and sessions without limit, so only this many of the newest
+/// are kept per principal.
 const WEB_UI_TOKENS_MAX: usize = 64;
 
 /// The links and sessions of a principal, the newest first.
@@ -210,8 +211,8 @@ pub(super) async fn ticket(call: &SecurityRequest) -> Outcome<Issued> {
     // password changed.
     let token = call.caller.identity().token;
     let token = token.ok_or_else(|| invalid("Only a caller with a token gets a ticket."))?;
-    // Commands have no revocation list, but send nothing to a server without a ticket. So refuse
-    // tickets for revoked servers.
+    // Refuse tickets for revoked servers. CLI commands have no revocation list, but they send
+    // nothing to a server for which they get no ticket, so this keeps them away from such servers.
     match server {
         Name::Master { host, .. } | Name::Agent { host }
             if call.access.is_revoked(HostId(host)) =>
@@ -242,7 +243,8 @@ pub(super) fn principals(access: &Access) -> Vec<ListedPrincipal> {
     all.collect()
 }
 
-/// The changes that add or replace a principal. Hashing its password blocks.
+/// The changes that add or replace a principal. This blocks while it hashes the principal's
+/// password.
 pub(crate) fn setting(access: &Access, new: api::SetPrincipal) -> Vec<Change> {
     let api::SetPrincipal {
         name,
@@ -250,8 +252,9 @@ pub(crate) fn setting(access: &Access, new: api::SetPrincipal) -> Vec<Change> {
         password,
     } = new;
     let previous = access.principals.get(&name);
-    // The previous password may have been stolen, so delete its sessions. Sessions without a parent
-    // are never deleted along with another token, so none is deleted twice.
+    // The previous password may have been stolen, so delete the sessions that it could have
+    // created: those without a parent token. No other deletion cascades to such a session, so none
+    // is deleted twice.
     let mut ended = if password.is_some() {
         web_ui_tokens(access, &name)
     } else {

@@ -57,7 +57,7 @@ pub fn parse(text: &str) -> Result<Duration, InvalidDuration> {
     }
 }
 
-/// Writes a duration as Mesos does: in the largest unit in which it is at least one.
+/// Formats a duration as Mesos does: in the largest unit in which its value is at least 1.
 #[must_use]
 pub fn format(duration: Duration) -> String {
     let nanos = duration.as_nanos() as f64;

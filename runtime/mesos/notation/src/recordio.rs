@@ -1,4 +1,4 @@
-//! RecordIO: in front of each record are its length in decimal digits and a newline.
+//! RecordIO: each record is preceded by its length in decimal digits and a newline.
 
 use thiserror::Error;
 

@@ -440,11 +440,12 @@ fn not_negative(fields: &[(&str, Option<f64>)]) -> Checked {
     }
 }
 
-/// Checks that a `LAUNCH` or `LAUNCH_GROUP` operation has no id. Schedulers give ids to operations
-/// to receive their status; for launches, the status updates of the tasks show the result.
+/// Checks that a `LAUNCH` or `LAUNCH_GROUP` operation has no ID. A scheduler gives an operation an
+/// ID in order to receive status updates about it. Launches do not support that, because their
+/// tasks' status updates show the result.
 ///
 /// # Errors
-/// If the operation has an id.
+/// If the operation has an ID.
 pub fn unnamed(operation: &v1::offer::Operation, kind: &str) -> Checked {
     match operation.id {
         Some(_) => fail(format!("The `id` field cannot be set on {kind} operations")),

@@ -20,8 +20,8 @@ pub struct Called {
 }
 
 /// Converts an executor's call, after the checks that need only the call itself. The result does
-/// not name the executor's container: the agent adds it, because only the agent knows in which
-/// container the executor runs now.
+/// not name the executor's container: the agent fills that in, because only the agent tracks which
+/// container the executor currently runs in.
 ///
 /// # Errors
 /// If the call is invalid, with the text that Mesos sends with status 400.

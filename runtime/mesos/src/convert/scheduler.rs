@@ -416,9 +416,8 @@ fn told_to_v1(event: &Event, form: Form, now: Wall, out: &mut V1Event) {
     }
 }
 
-/// Converts the leader's description for schedulers. Older schedulers' JSON codecs reject messages
-/// with capabilities that they do not know. So, as in Mesos 1.11, the name of the newest capability
-/// is left out.
+/// Converts the leader's description for schedulers. The JSON codecs of older schedulers reject
+/// messages with unknown capabilities. So, as in Mesos 1.11, the newest capability is left out.
 fn leader_to_v1(master: &MasterInfo) -> v1::MasterInfo {
     use v1::master_info::capability::Type;
     let mut info = agent::master_to_v1(master);

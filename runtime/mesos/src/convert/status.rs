@@ -112,9 +112,9 @@ const fn source_to_v1(source: Source) -> task_status::Source {
     }
 }
 
-/// The exit status of a process as Mesos' messages have it, which is as wait(2) returns it: the
-/// signal's number, or the exit code in the second byte. `status` is the exit code, or 128 plus the
-/// signal, or negative if it is unknown.
+/// Converts an exit status to the format of Mesos' messages, which is that of wait(2): the signal's
+/// number, or the exit code in the second byte. `status` is the exit code, or 128 plus the signal's
+/// number, or negative if it is unknown.
 #[must_use]
 pub const fn raw_exit_status(status: i32) -> i32 {
     match status {

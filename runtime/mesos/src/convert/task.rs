@@ -106,8 +106,8 @@ pub fn to_v1(info: &TaskInfo) -> v1::TaskInfo {
     out
 }
 
-/// What a framework wrote about a task, without its secrets. Empty for tasks of Tepui's own
-/// frameworks.
+/// The task's original description from its framework, without secrets. Empty for tasks of Tepui's
+/// own frameworks.
 #[must_use]
 pub fn public(info: &TaskInfo) -> v1::TaskInfo {
     let mut shown: v1::TaskInfo = restore(&info.verbatim);
@@ -141,7 +141,8 @@ fn described_to_v1(info: &TaskInfo) -> v1::TaskInfo {
     }
 }
 
-/// Adds to each resource of the original description the role to which it was allocated.
+/// Sets the allocation role on each resource in `list`, the task's original description. The role
+/// is taken from `ours`, the same resources in the core's model.
 fn allocate(list: &mut [v1::Resource], ours: &Resources) {
     let role = ours.iter().find_map(|item| item.kind.allocation.as_ref());
     let Some(role) = role else { return };

@@ -14,7 +14,8 @@ pub fn encode<M: Message>(message: &M) -> Vec<u8> {
     written(message)
 }
 
-/// Not generic, so that the serializer is compiled once and not in each package that calls it.
+/// Encodes `message` as JSON. This function is not generic, so that the serializer is compiled once
+/// and not in each package that calls it.
 fn written(message: &dyn Reflect) -> Vec<u8> {
     to_vec(&Shown(message))
 }

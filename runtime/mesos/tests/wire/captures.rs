@@ -1,5 +1,4 @@
-//! Reads and writes requests and responses that were recorded from a real Mesos with Tepui's
-//! codecs.
+//! Tests Tepui's codecs against requests and responses that were recorded from a real Mesos.
 
 use crate::golden::{Exchange, Golden};
 use serde_json::Value;
@@ -130,11 +129,12 @@ fn assert_same<M: Message>(name: &str, theirs: &[u8]) {
     }
 }
 
-/// A JSON text with every fraction written as the nearest of its shortest decimals.
+/// Normalizes a JSON text: every fractional number is rewritten as the shortest decimal that is
+/// nearest to its double.
 ///
-/// Mesos writes doubles by Grisu2 (Loitsch, "Printing floating-point numbers quickly and
-/// accurately with integers", 2010, section 5): it always reads back as the same double, but in
-/// about one case of a thousand it is not the decimal nearest to it, nor the shortest.
+/// Mesos writes doubles with Grisu2 (Loitsch, "Printing floating-point numbers quickly and
+/// accurately with integers", 2010, section 5). Its output always reads back as the same double,
+/// but in about one case in a thousand it is not the nearest or the shortest decimal.
 fn with_nearest_decimals(text: &[u8]) -> Vec<u8> {
     let mut written = Vec::with_capacity(text.len());
     let mut rest = text;
@@ -152,7 +152,8 @@ fn with_nearest_decimals(text: &[u8]) -> Vec<u8> {
                 written.extend_from_slice(serde_json::to_string(&value).unwrap().as_bytes());
                 rest = &rest[number..];
             }
-            // Letters of `true` and `false` look like exponents; they are copied as they are.
+            // The `e` in `true` and `false` looks like an exponent, but is not part of a number.
+            // Copy such text unchanged.
             _ => {
                 let escaped = quoted && byte == b'\\';
                 quoted ^= byte == b'"';

@@ -88,7 +88,7 @@ fn messages_in_messages_end_somewhere() {
 
 #[test]
 fn small_bodies_do_not_become_large_messages() {
-    // Each message takes two bytes here, and hundreds in memory.
+    // Each of these empty messages takes two bytes on the wire, but hundreds of bytes once decoded.
     let empty = [0x0a, 0x00].repeat(4 << 20);
     let launch = protobuf::decode::<tepui_mesos::v1::TaskGroupInfo>(&empty);
     assert_eq!(launch, Err(ProtobufError::Large));

@@ -1,5 +1,6 @@
-//! Messages written by hand in the form that Mesos gives them. They check the names, the order and
-//! the spelling of fields where the captures are missing. A round trip would not notice a change.
+//! Handwritten messages in the format that Mesos produces. They check the names, the order and the
+//! spelling of fields that no recorded message covers. A round-trip test would not notice a change
+//! in these.
 
 use tepui_mesos::json;
 use tepui_mesos::reflect::Message;

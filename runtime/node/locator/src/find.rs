@@ -20,7 +20,8 @@ const FILE: &str = "file://";
 /// The value of `--master`.
 #[derive(Clone, Debug)]
 pub struct Masters {
-    /// The addresses that a node may choose from. ZooKeeper counts as one, without its password.
+    /// The addresses that a node may choose from. A `zk://` URL counts as a single address, and is
+    /// stored here without its password.
     addresses: Vec<String>,
     #[cfg(feature = "zookeeper")]
     zookeeper: Option<Address>,

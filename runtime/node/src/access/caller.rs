@@ -51,7 +51,8 @@ struct CallerState {
     decisions: Mutex<Vec<Decision>>,
 }
 
-/// A change that was allowed, or anything that was refused.
+/// A permission decision for the audit log: a change that was allowed, or any action that was
+/// refused.
 #[derive(Debug)]
 pub(super) struct Decision {
     pub(super) action: Action,
@@ -205,7 +206,8 @@ impl Caller {
         self.specify(done);
     }
 
-    /// Replaces the object of the latest decision in the audit log by what was done.
+    /// Replaces the object in the latest audited decision with `done`, a description of what was
+    /// actually done.
     pub fn specify(&self, done: &str) {
         if let Some(latest) = self.0.decisions.lock().last_mut() {
             done.clone_into(&mut latest.object);
@@ -236,7 +238,8 @@ impl Caller {
     /// acts for the caller without receiving its secret.
     pub fn pass_on(&self, headers: &mut HeaderMap) {
         headers.remove(FORWARDED_FOR);
-        // In an insecure cluster, the schedulers check a password of their own.
+        // In an insecure cluster, leave the client's credentials in place: schedulers may check a
+        // password of their own.
         if self.is_open() {
             return;
         }

@@ -29,7 +29,7 @@ pub enum Credential {
     Password { name: String, password: String },
     /// A host's certificate that the handshake has verified.
     Host { id: HostId, is_master: bool },
-    /// A verified certificate that was issued for this token.
+    /// The verified certificate of a scheduler instance, which was issued for this token.
     Instance(TokenId),
 }
 
@@ -124,7 +124,7 @@ pub enum How {
     Token,
     Password,
     Certificate,
-    /// An executor at its own agent, by its token or by its socket.
+    /// An executor that calls its own agent, and is identified by its token or by its socket.
     Executor,
 }
 

@@ -21,8 +21,8 @@ use tepui_http::server::Routes;
 /// The route that lists a server's routes, as JSON.
 pub const ROUTES: &str = "/debug/routes";
 
-/// The header with the pin of the cluster's CA. It is set on 401 responses, and on responses of
-/// public routes without TLS.
+/// The header with the pin (the public key's fingerprint) of the cluster's CA. It is set on 401
+/// responses, and on responses of public routes without TLS.
 pub const AUTHORITY: HeaderName = HeaderName::from_static("x-tepui-authority");
 
 const RETIRED: &str = "The CA of this connection's certificate was retired. Connect again.";
@@ -176,7 +176,8 @@ impl Gate {
             name => name.as_ref().map_err(|why| why.0.as_str()),
         });
         let (identity, node) = match (credential, node) {
-            // An instance sends its token and its certificate, which was issued for that token.
+            // A scheduler instance sends both its token and its certificate. The certificate
+            // suffices, because it was issued for that token.
             (_, Some(Ok(name @ Name::Instance { .. }))) | (None, Some(Ok(name))) => {
                 let identity = self.provider.identify(&name.into(), None).await?;
                 (identity, Some(name.clone()))
@@ -192,8 +193,9 @@ impl Gate {
         Ok(Caller::new(identity, address, node, self.refuse))
     }
 
-    /// Writes a line for each decision of `caller`, or for `refusal` if there was none. The gate
-    /// does this for HTTP; native connections call it themselves.
+    /// Writes an audit line for each permission decision of `caller` or, if there were no
+    /// decisions, one line for `refusal`. The gate calls this for HTTP requests; the code for
+    /// native connections must call it itself.
     pub fn audit(&self, caller: &Caller, request: &str, status: StatusCode, refusal: Option<&str>) {
         let identity = caller.identity();
         let line = |action: &str, object: String, refusal: Option<String>| {
@@ -293,7 +295,8 @@ impl Gate {
             response
         };
         if need == Need::Public {
-            // Commands choose their token by the CA's pin, without causing a refusal first.
+            // Send the CA's pin, so that a CLI command can select the token for this cluster
+            // without first making a request that is refused.
             if !arrival.is_tls {
                 response.headers_mut().extend(ca_pin_header());
             }
@@ -332,7 +335,8 @@ impl Gate {
                 permit: None,
             });
         }
-        // Until the caller is authenticated, the request counts towards its address.
+        // Until the caller is authenticated, the request counts towards the concurrency limit of
+        // its IP address.
         let address_permit = self
             .permits
             .take(Client::Address(arrival.from.ip().to_canonical()))
@@ -452,8 +456,8 @@ impl Gate {
     }
 }
 
-/// Audits a request when it is dropped. A client that disconnects before the response may still
-/// have changed something.
+/// Audits a request when this guard is dropped, so that the entry is written even if the client
+/// disconnects before the response. Such a request may still have changed something.
 struct AuditOnDrop<'a> {
     gate: &'a Gate,
     caller: &'a Caller,
@@ -507,7 +511,8 @@ fn check(caller: &Caller, need: Need, path: &str) -> Result<(), String> {
             "masters",
         ),
         Need::Partly(action) if caller.rights().allows_some(action) => Ok(()),
-        // Only the handler can tell whether an administrator's request changes anything.
+        // Allow this without an audit entry: only the handler can tell whether an administrator's
+        // request changes anything.
         Need::Whole(Action::Administer) if caller.rights().is_admin() => Ok(()),
         Need::Whole(action) => decide(action, path),
         // Do not mention the cluster as the object: that would suggest a wider permission than the

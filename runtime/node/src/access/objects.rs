@@ -18,8 +18,8 @@ pub struct Owner<'a> {
     pub principal: Option<&'a str>,
 }
 
-/// The permission object of a task or an executor. It owns the app's ID, which is derived from the
-/// task's ID and cannot be borrowed.
+/// The object against which permissions for a task or an executor are checked. Unlike a plain
+/// `Object`, it owns the app's ID, which is computed from the task's ID and so cannot be borrowed.
 #[derive(Clone, Debug)]
 pub struct Work<'a> {
     app: Option<String>,
@@ -105,8 +105,8 @@ impl<'a> Owner<'a> {
     #[must_use]
     pub fn sandbox(self, id: &'a str, role: Option<&'a str>, user: Option<&'a str>) -> Work<'a> {
         let mut work = self.work(id, role, user);
-        // The ID of an app's custom executor has this prefix, but so may an app's name. The app is
-        // ambiguous then.
+        // The ID of an app's custom executor starts with `marathon-`, but so can an app's own name.
+        // The ID is then ambiguous, so do not attribute the sandbox to any app.
         if id.starts_with("marathon-") {
             work.app = None;
         }
@@ -133,7 +133,8 @@ impl<'a> Owner<'a> {
         if each.is_empty() { vec![whole] } else { each }
     }
 
-    /// Whether the framework may be viewed: for one of its roles, or for one of its apps or jobs.
+    /// Whether the framework may be viewed. That requires permission for one of its roles, or for
+    /// one of its apps or jobs.
     pub fn is_visible(self, rights: &Rights, roles: impl IntoIterator<Item = &'a str>) -> bool {
         let has = |action, names: &[String]| !names.is_empty() && rights.allows_some(action);
         let may_view = |object: &Object<'_>| rights.allows(Action::ViewFrameworks, object);

@@ -1,4 +1,5 @@
-//! Limits how many requests one client has in progress, so that a flood leaves room for others.
+//! Limits how many requests one client has in progress, so that a flood from that client does not
+//! starve the others.
 
 use parking_lot::Mutex;
 use std::collections::HashMap;

@@ -20,7 +20,7 @@ pub(super) const CACHE_TTL: Duration = Duration::from_secs(5);
 const CACHE_ENTRIES_MAX: usize = 4_096;
 /// The maximum number of concurrent queries to masters.
 const QUERIES_MAX: usize = 8;
-/// The timeout for each master except the last.
+/// Masters are tried one after another. This is the timeout for each of them except the last.
 const MASTER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for the last master that is tried. A late response is better than none.
 const LAST_MASTER_TIMEOUT: Duration = Duration::from_secs(10);

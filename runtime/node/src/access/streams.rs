@@ -45,7 +45,8 @@ pub(super) fn watched(
     if is_exempt || response.body().size_hint().exact().is_some() {
         return response;
     }
-    // A stream may outlive its ticket, but not the token that the ticket was issued for.
+    // A stream may outlive its ticket, but not the token that the ticket was issued for. So check
+    // that token from now on.
     if let (Some(Credential::Token(text)), Some(id)) = (&proof.credential, caller.identity().token)
         && text.starts_with(TICKET_PREFIX)
     {

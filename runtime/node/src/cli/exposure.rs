@@ -5,7 +5,8 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tepui_core::access::Mode;
 
-/// The key in the response of `/version` that is true if the node is exposed.
+/// The key in the response of `/version` that is true if the node is exposed: other hosts can use
+/// it without authentication.
 pub const VERSION_KEY: &str = "tepui_exposed";
 
 /// The label that an exposed scheduler adds to its framework.

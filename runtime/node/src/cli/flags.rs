@@ -162,7 +162,8 @@ impl Logging {
     }
 }
 
-/// For tests of clusters that are being upgraded.
+/// A flag for testing clusters in which nodes use different versions of the wire format, as during
+/// an upgrade.
 #[derive(Clone, Debug, Args)]
 pub struct WireVersion {
     /// For tests only: send and store data in this version of the wire format.

@@ -49,7 +49,8 @@ impl Limits {
         Bodies::new(self.body_bytes, self.bodies_bytes)
     }
 
-    /// The memory for messages on connections between nodes: as much as for request bodies.
+    /// The memory budget for incoming messages on native connections. It is as large as the budget
+    /// for request bodies.
     #[must_use]
     pub fn frames(&self) -> FrameRoom {
         FrameRoom::new(self.bodies_bytes)

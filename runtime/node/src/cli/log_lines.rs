@@ -22,7 +22,8 @@ pub(super) struct LogLines {
     shared: Arc<Shared>,
     /// Whether the target is systemd's journal.
     pub(super) is_journal: bool,
-    /// The prefix by which the journal sorts a message, as for `journalctl --priority`.
+    /// The prefix that tells systemd's journal a message's priority, as used by `journalctl
+    /// --priority`.
     priority: &'static str,
 }
 
@@ -107,7 +108,8 @@ fn append_as_one_line(lines: &mut Vec<u8>, message: &[u8]) {
     lines.extend_from_slice(&message[text.len()..]);
 }
 
-/// Whether an escape character before `rest` sets one of the styles that logs have on a terminal.
+/// Whether `rest`, the text after an escape character, starts one of the color or style codes that
+/// the logger itself emits on a terminal.
 fn is_log_colour(rest: &str) -> bool {
     let styles = [
         "[0m", "[1m", "[2m", "[3m", "[31m", "[32m", "[33m", "[34m", "[35m",
@@ -116,7 +118,7 @@ fn is_log_colour(rest: &str) -> bool {
 }
 
 impl Write for LogLines {
-    /// Each call is one message.
+    /// Treats the bytes of each call as one complete log message.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let mut waiting = self.waiting();
         if waiting.is_empty() {

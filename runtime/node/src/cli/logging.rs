@@ -24,7 +24,8 @@ pub fn flush() {
     }
 }
 
-/// The file in `--log_dir`, with two settings from the variables of Mesos' logging library.
+/// The log file in `--log_dir`. Its size limit, and whether lines also go to standard error, come
+/// from the `GLOG_*` variables of Mesos' logging library.
 struct LogFile {
     file: File,
     path: PathBuf,

@@ -97,7 +97,8 @@ impl MesosFiles {
         let file = self.acls.as_ref().unwrap_or(&absent);
         let mut names = file.principals();
         names.extend(self.secrets.iter().flatten().map(|(name, _)| &**name));
-        // Entries for ANY also apply to the principals of earlier imports.
+        // ACL entries for `ANY` principal also apply to the principals that earlier imports
+        // created, so include those.
         let earlier = known.iter().filter(|(_, rights)| rights.acls.is_some());
         names.extend(earlier.map(|(name, _)| &**name));
         let mut is_file_used = self.acls.is_some();
@@ -111,8 +112,8 @@ impl MesosFiles {
                     continue;
                 }
                 Some(rights) => rights.clone(),
-                // Mesos shows masters and agents to every principal, so new principals get the verb
-                // that allows this.
+                // Mesos shows masters and agents to every principal, so give new principals the
+                // permission to view them.
                 None => Rights {
                     may: vec![Verb::View],
                     ..Rights::default()
@@ -149,7 +150,7 @@ fn content(place: &str) -> Result<Vec<u8>, String> {
 
 /// Reads JSON, or the older form with `PRINCIPAL SECRET` on each line.
 fn secrets(bytes: &[u8]) -> Result<BTreeMap<String, String>, String> {
-    // This skips byte order marks, and the zeros of wide encodings.
+    // This skips byte order marks, and the zero bytes of UTF-16 and UTF-32.
     let first = bytes.iter().find(|byte| byte.is_ascii_graphic());
     if matches!(first, Some(b'{' | b'[')) {
         let file = json_file::parse(bytes).map_err(|error| error.to_string())?;

@@ -33,11 +33,12 @@ pub struct SecurityFlags {
     #[arg(long = "security_dir", env = "TEPUI_SECURITY_DIR")]
     pub security_dir: Option<PathBuf>,
     /// A token with which a master or an agent joins a secure cluster. It is ignored once the host
-    /// has joined. Prefer the variable: all users of a host can read command lines.
+    /// has joined. Prefer the environment variable to this flag: all users of a host can read
+    /// command lines.
     #[arg(long = "join_token", env = "TEPUI_JOIN_TOKEN", hide_env_values = true)]
     join_token: Option<Hidden>,
     /// A file with the join token. For a scheduler, a file with the token of a principal that may
-    /// run it [default in a task: $TEPUI_TOKEN].
+    /// run the scheduler [default in a task: $TEPUI_TOKEN].
     #[arg(long = "token_file", env = "TEPUI_TOKEN_FILE")]
     token_file: Option<PathBuf>,
 }
@@ -94,7 +95,8 @@ pub struct Security {
 
 impl SecurityFlags {
     fn token(&self, part: &Part) -> Result<Option<Token>, String> {
-        // Outside of a task, the variable is meant for commands, and perhaps for another cluster.
+        // Use `TEPUI_TOKEN` only inside a task. Elsewhere the variable is meant for CLI commands,
+        // and may be for another cluster.
         let is_task = std::env::var_os("MESOS_TASK_ID").is_some();
         let variable = if is_task && matches!(part, Part::Scheduler(_)) {
             std::env::var("TEPUI_TOKEN").ok()
@@ -125,7 +127,8 @@ impl SecurityFlags {
     }
 
     /// Installs the identity, joining the cluster first if there is a token, and starts a thread
-    /// that renews it. Blocks until then, for up to half a minute if there is no leader.
+    /// that renews it. Blocks until the identity is installed, for up to half a minute if there is
+    /// no leader.
     ///
     /// # Errors
     /// If the identity is damaged or belongs to another component, or the masters reject the token.

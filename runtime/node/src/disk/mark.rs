@@ -1,10 +1,12 @@
-//! Stores how far a journal was durable, outside of the journal's directory.
+//! Stores a *mark*, the position up to which a journal was durable, outside of the journal's
+//! directory.
 //!
-//! A journal whose end was cut off, or that was replaced by an older copy, looks intact. Its mark
-//! shows what is missing. The mark is written when a group of records is on disk, before the group
-//! is reported as durable, so it is never ahead of an intact journal. It is not synced with each
-//! group: the page cache survives the process. After a power cut the mark may be a second older
-//! than the journal. Then it cannot show that the last second is missing.
+//! A journal whose end was cut off, or that was replaced by an older copy, looks intact. Comparing
+//! it with its mark reveals the loss. The mark is written when a group of records is on disk,
+//! before the group is reported as durable, so it is never ahead of an intact journal. It is not
+//! synced with each group, because the page cache survives a crash of the process. After a power
+//! cut the mark may be a second older than the journal, and then cannot reveal the loss of that
+//! last second.
 
 use super::{DiskError, tried};
 use std::fs::{self, File, OpenOptions};
@@ -23,7 +25,7 @@ const IDENTITY: &str = "identity";
 /// The pause between two syncs of a mark.
 const SYNC_PAUSE: Duration = Duration::from_secs(1);
 
-/// A generation, a number and a checksum.
+/// The size of a mark: a file generation, a record number and a checksum.
 const MARK_BYTES: usize = 20;
 
 /// The last record of a journal that was durable: the generation of its file, and its number in
@@ -35,7 +37,7 @@ pub(super) type Reached = (u64, u64);
 pub struct Marks {
     /// The directory with the marks. It must not be copied together with a journal.
     pub directory: PathBuf,
-    /// A random number that names the journal if it is new.
+    /// A random number that becomes the journal's name if the journal has none yet.
     pub drawn: u64,
 }
 
@@ -50,10 +52,11 @@ pub(super) struct Mark {
 }
 
 impl Mark {
-    /// Opens the mark of the journal in `directory`, which gets a name if it has none.
+    /// Opens the mark of the journal in `directory`. If the journal has no name yet, it is given
+    /// one.
     pub fn open(marks: &Marks, directory: &Path) -> Result<Mark, DiskError> {
-        // The name of the mark depends on the journal's path. So a copy that is started elsewhere
-        // has its own mark, and does not make this journal look too old.
+        // Include the journal's path in the mark's name. A copy of the journal that is used at
+        // another path then gets its own mark, and cannot make this journal look outdated.
         let place = fs::canonicalize(directory).map_err(tried("cannot find", directory))?;
         let place = crc32fast::hash(place.as_os_str().as_bytes());
         let name = format!("{}-{place:08x}", identity(directory, marks.drawn)?);

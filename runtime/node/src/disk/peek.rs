@@ -25,7 +25,7 @@ pub fn read(directory: &Path, initial_bytes: u64) -> Result<WalContents, DiskErr
     let mut found = WalContents::of(&scan, bytes.len() as u64, initial_bytes, &path);
     found.payloads = payloads(scan.records);
     found.behind = scan.behind.runs.into_iter().map(payloads).collect();
-    // Every journal begins with a record.
+    // Every journal begins with a record, so a journal without records has lost data.
     let empty = found.payloads.is_empty() && found.damage.is_none();
     let empty = empty.then(|| format!("{} has no records any more", path.display()));
     found.cut = found.cut.take().or(found.short.take()).or(empty);

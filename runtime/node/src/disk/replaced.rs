@@ -16,8 +16,8 @@ use tepui_core::durable::WriteSequence;
 use tepui_core::journal::{self, Tail};
 use tokio::sync::Notify;
 
-/// The capacity of the queue of versions to write. It is never full: the state machine sends a
-/// version only when the last one is durable.
+/// The capacity of the queue of versions to write. The queue never fills up, because the state
+/// machine sends a new version only after the previous one is durable.
 const WAITING_MAX: usize = 16;
 
 /// The file number in the record of a replaced file. Journals count their files from 1, so this
@@ -79,7 +79,7 @@ impl ReplacedFile {
         Ok((file, content))
     }
 
-    /// What is notified when [`ReplacedFile::durable`] changes.
+    /// The signal that is notified when [`ReplacedFile::durable`] changes.
     #[must_use]
     pub fn progress(&self) -> Arc<Notify> {
         Arc::clone(&self.progress)

@@ -54,7 +54,7 @@ impl SavedMasters {
         // stop the node either: the list is only a safeguard.
         let earlier = self.writing.take();
         self.writing = Some(thread::spawn(move || {
-            // An older list must not replace this one.
+            // Wait for the previous write, so that an older list cannot overwrite this one.
             let _ = earlier.map(JoinHandle::join);
             if let Err(error) = replaced::write(&path, text.as_bytes()) {
                 tracing::debug!(%error, "cannot save the list of masters outside of --work_dir");

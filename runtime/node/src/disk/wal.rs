@@ -38,10 +38,10 @@ pub struct WalContents {
     pub payloads: Vec<Vec<u8>>,
     /// Acknowledged bytes that cannot be read: where in the file, and what is wrong.
     pub damage: Option<(u64, String)>,
-    /// The readable payloads after the damage, in order: one list for each part of the file without
-    /// gaps.
+    /// The readable payloads after the damage, in order: one list for each contiguous run of
+    /// readable records.
     pub behind: Vec<Vec<Vec<u8>>>,
-    /// What is wrong with the end, if acknowledged records after the last readable one are lost.
+    /// Describes the loss, if acknowledged records are missing after the last readable one.
     pub cut: Option<String>,
     /// Set if the file is shorter than when it was created. Only the journal's mark shows whether
     /// the lost part contained records.
@@ -56,7 +56,8 @@ impl WalContents {
         let mut found = WalContents::default();
         let shown = path.display();
         if length < initial_bytes {
-            // Files are filled with zeros up to that length before they get their names.
+            // A file is filled with zeros up to `initial_bytes` before it gets its final name, so a
+            // shorter file was truncated.
             found.short = Some(format!("{shown} was cut off at byte {length}"));
         }
         if let Tail::Corrupt { at, why } = &scan.tail {
@@ -133,8 +134,9 @@ impl Wal {
         let short = found.short.take();
         match marks.map(|marks| Mark::open(marks, directory)).transpose() {
             Ok(mark) => {
-                // After a power cut the mark may be older than the journal. So a mark that fits
-                // does not prove that an unreadable last record was never acknowledged.
+                // After a power cut the mark may lag behind the journal. So a mark that agrees with
+                // the journal does not prove that an unreadable last record was never acknowledged,
+                // and does not clear `found.cut`.
                 let marked = mark.as_ref().filter(|mark| mark.found.is_some());
                 let lost = match marked {
                     Some(mark) => mark.check(writer.reached()),
@@ -347,8 +349,9 @@ impl Writer {
             .map_err(tried("cannot open", &path))?;
         let scan = journal::scan(&bytes, generation);
         let mut found = WalContents::of(&scan, bytes.len() as u64, initial_bytes, &path);
-        // Damage is not removed before a record that replaces all earlier ones starts a new file.
-        // If the node dies before that, the next start must find the damage again.
+        // Leave damaged bytes in the file. They disappear only when a record that replaces all
+        // earlier ones starts a new file. If the node dies before then, the next start must find
+        // the damage again.
         let behind = scan.behind;
         let mut offset = behind.end;
         match behind.tail {
@@ -362,8 +365,8 @@ impl Writer {
         }
         found.payloads = payloads(scan.records);
         found.behind = behind.runs.into_iter().map(payloads).collect();
-        // What was read now counts as durable, but the previous process may have left it in the
-        // page cache.
+        // The records that were just read now count as durable. Sync them, because the previous
+        // process may have left them only in the page cache.
         file.sync_all().map_err(tried("cannot sync", &path))?;
         let mut writer = Writer {
             directory: directory.to_owned(),
@@ -410,8 +413,8 @@ impl Writer {
         let spare = self.spare.take().map(JoinHandle::join);
         let file = match spare {
             Some(Ok(Ok(file))) => file,
-            // The prepared file contained no data, so creating it again does not repeat a failed
-            // write.
+            // The spare file is missing or could not be prepared. Trying again is safe, unlike
+            // retrying a failed write, because the file held no records.
             _ => prepare(&self.directory, self.initial_bytes)?,
         };
         let old = std::mem::replace(&mut self.path, self.directory.join(SPARE));
@@ -452,7 +455,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Gives the file the name of its generation. All of it must be on disk.
+    /// Renames the file to the final name for its generation. The whole file must be on disk before
+    /// this call.
     fn name_file(&mut self) -> Result<(), DiskError> {
         let path = file_path(&self.directory, self.generation);
         fs::rename(&self.path, &path).map_err(tried("cannot rename", &self.path))?;

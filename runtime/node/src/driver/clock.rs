@@ -35,8 +35,8 @@ impl Clock {
     /// The host's time of `deadline`.
     #[must_use]
     pub fn instant(&self, deadline: Time) -> Instant {
-        /// Limits deadlines to a year from now: the host's clock could not represent a far later
-        /// one.
+        /// Deadlines are capped at a year from now, because the host's clock cannot represent times
+        /// very far in the future.
         const FAR: Duration = Duration::from_secs(365 * 24 * 3_600);
         let after = Duration::from_nanos(deadline.as_nanos()).min(self.epoch.elapsed() + FAR);
         self.epoch + after

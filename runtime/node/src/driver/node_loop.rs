@@ -1,10 +1,10 @@
 //! The node loop: the only place that calls `Machine::handle`.
 //!
 //! It has two halves. [`NodeLoop::handle`] is deterministic: it takes a time and an input, and
-//! passes the effects to the ports in the order in which the state machine emitted them.
-//! [`NodeLoop::run`] feeds it from a bounded queue, the disk's progress and one timer. A test
-//! passes recorded inputs of the simulator to the first half, and compares the effects byte for
-//! byte.
+//! passes the effects to the [`Ports`], which perform them, in the order in which the state machine
+//! emitted them. [`NodeLoop::run`] feeds it from a bounded queue, the disk's progress and one
+//! timer. A test passes recorded inputs of the simulator to the first half, and compares the
+//! effects byte for byte.
 
 use super::Clock;
 use std::fmt;
@@ -48,7 +48,7 @@ pub trait Ports<M: Machine> {
     /// Performs one effect. Effects come in the order in which the state machine emitted them.
     fn perform(&mut self, now: Now, effect: M::Effect) -> ControlFlow<Ended>;
 
-    /// Called after all effects of one input, to write what was gathered.
+    /// Called after all effects of one input, so that buffered writes can be flushed.
     fn flush(&mut self) {}
 
     /// The disk's progress since the last call, as an input for the state machine. Called again
@@ -240,7 +240,8 @@ impl<M: Driven, P: Ports<M>> NodeLoop<M, P> {
         self.machine.deadline()
     }
 
-    /// The state machine and the ports, to inspect them after the end.
+    /// Returns the state machine and the ports, so that they can be inspected after the loop has
+    /// stopped.
     pub fn into_parts(self) -> (M, P) {
         (self.machine, self.ports)
     }
@@ -300,8 +301,8 @@ impl<M: Driven, P: Ports<M>> NodeLoop<M, P> {
                 let flow = match event {
                     Event::Input(input) => self.handle(clock.now(), input),
                     Event::Inspect(read) => {
-                        // The tick makes a leader that was paused notice that it no longer leads,
-                        // so that it does not return outdated state.
+                        // Tick before the read. A leader whose process was paused then notices that
+                        // it no longer leads, and does not return outdated state.
                         let flow = self.tick(&clock);
                         if flow.is_continue() {
                             read(&self.machine);

@@ -51,8 +51,8 @@ impl Portion {
     pub fn read(self, mut file: File) -> io::Result<(Vec<u8>, u64)> {
         let size = file.metadata()?.len();
         let mut bytes = Vec::new();
-        // As in Mesos, an offset behind the end returns no bytes. Do not seek there: the kernel
-        // rejects an offset that is larger than any file.
+        // As in Mesos, an offset past the end returns no bytes. Do not seek there: the kernel
+        // rejects an offset beyond the maximum file size.
         if let Some(offset) = self.offset.filter(|offset| *offset < size) {
             file.seek(SeekFrom::Start(offset))?;
             file.take(self.length).read_to_end(&mut bytes)?;

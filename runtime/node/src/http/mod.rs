@@ -1,4 +1,5 @@
-//! HTTP on the same port: what the endpoints of masters and agents share, and requests to them.
+//! HTTP, which shares a node's port with native connections: code that the endpoints of masters and
+//! agents have in common, and requests to those endpoints.
 
 pub mod amounts;
 pub mod download;

@@ -17,7 +17,8 @@ const LABELS: [(&str, &[&str]); 5] = [
     ("allocator/mesos/roles/", &["role"]),
 ];
 
-/// What can follow the name of a role, which may contain slashes itself.
+/// The segments that can follow a role in a metric's name. They show where the role ends, because a
+/// role may itself contain slashes.
 const AFTER_ROLES: [&str; 4] = ["/resources/", "/shares/", "/active", "/suppressed"];
 
 /// Mesos' summary statistics of durations, which histograms replace here.
@@ -49,7 +50,7 @@ pub fn answer(
 }
 
 fn text(metrics: &BTreeMap<String, f64>, histograms: &[&Histogram]) -> String {
-    // All values of a metric must follow each other.
+    // Prometheus requires all samples of a metric to be adjacent.
     let mut groups: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     let mut sources: BTreeMap<String, String> = BTreeMap::new();
     for (name, value) in metrics {

@@ -5,8 +5,8 @@ use axum::response::{IntoResponse, Response};
 use tepui_core::message::operator;
 use tepui_mesos::media::{Headers, Refusal};
 
-/// Converts a refusal to an HTTP response. The orphan rule prevents implementing `IntoResponse` for
-/// the refusals here.
+/// Converts a refusal to an HTTP response. The refusal types come from other crates, so Rust's
+/// orphan rule prevents implementing axum's `IntoResponse` for them.
 pub trait IntoAnswer {
     /// The HTTP response.
     fn into_answer(self) -> Response;

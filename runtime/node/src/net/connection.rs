@@ -50,9 +50,9 @@ pub struct Requests<Out> {
     pub kill: oneshot::Receiver<()>,
 }
 
-/// Reads and writes until either of them ends. Every received message is passed to the node as the
-/// input that `to_input` returns for it. While the node's queue is full nothing more is read, which
-/// slows the peer down.
+/// Reads from and writes to a connection until either direction stops. Every received message is
+/// converted by `to_input` and passed to the node. While the node's queue is full nothing more is
+/// read, which slows the peer down.
 pub async fn converse<M, In, Out>(
     stream: Stream,
     requests: Requests<Out>,
@@ -91,7 +91,8 @@ where
             },
             told = &mut kill, if killable => match told {
                 Ok(()) => return Conversation::TooSlow,
-                // The node closed the connection. What it sent before is still written.
+                // The node closed the connection normally, without killing it. Keep writing the
+                // messages that it queued before.
                 Err(_) => killable = false,
             },
         }

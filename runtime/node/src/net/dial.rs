@@ -123,7 +123,8 @@ where
                     return;
                 }
                 let to_input = |message| to_input(peer, message);
-                // When a running node gets an identity, it reconnects in order to authenticate.
+                // Remember whether this connection was opened without an identity. If the node gets
+                // one later, it reconnects in order to authenticate.
                 let is_nameless = !secure::is_on();
                 let conversing = converse(halves(stream, room), requests, &node, to_input);
                 let ended = tokio::select! {

@@ -1,9 +1,9 @@
-//! Frames: how `wire` envelopes follow each other on a stream.
+//! Frames, which delimit `wire` envelopes on a stream.
 //!
-//! A native connection opens with the preface and a [`Hello`]. Every frame is
-//! `length: u32 LE | crc32: u32 LE | envelope`. TCP's own checksum misses one corrupt segment in
-//! some ten million (Stone and Partridge, SIGCOMM 2000); a wrong bit in a ballot is not worth
-//! the four bytes saved.
+//! A native connection opens with the preface and a [`Hello`]. Every frame is `length: u32 LE |
+//! crc32: u32 LE | envelope`. TCP's own checksum misses one corrupt segment in some ten million
+//! (Stone and Partridge, SIGCOMM 2000). Saving the four bytes of the CRC is not worth the risk of a
+//! flipped bit in a consensus message.
 
 use crate::disk::version_1;
 use crate::format;
@@ -99,8 +99,9 @@ pub fn opening(hello: impl Into<Hello>) -> Vec<u8> {
     bytes
 }
 
-/// The opening that makes a master with version 1 of the wire format log that the master `me` has
-/// another version: a hello of version 1, followed by a frame of the current version.
+/// The first bytes to send to a master that uses version 1 of the wire format, so that it logs a
+/// version mismatch with the master `me`: a hello of version 1, followed by a frame of the current
+/// version.
 #[must_use]
 pub fn opening_of_version_1(me: MasterId) -> Vec<u8> {
     // The hello of version 1 consisted only of the kind, whose encoding has not changed.

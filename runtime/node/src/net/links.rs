@@ -1,4 +1,5 @@
-//! The connections of a node, as its loop sees them: a bounded queue each.
+//! A node's connections as seen from its loop: each connection has a bounded queue of outgoing
+//! messages.
 
 use super::connection::Requests;
 use parking_lot::{Mutex, MutexGuard};
@@ -63,8 +64,8 @@ impl<Out> Links<Out> {
         self.links.lock()
     }
 
-    /// Adds a connection. Returns the node's requests for the tokio task that serves the
-    /// connection.
+    /// Adds a connection. Returns the receiving ends of its queue and of its kill signal, for the
+    /// tokio task that serves the connection.
     #[must_use]
     pub fn open(&self, peer: Peer) -> Requests<Out> {
         let (queue, wanted) = mpsc::channel(self.queue_max);
@@ -101,8 +102,8 @@ impl<Out> Links<Out> {
         }
     }
 
-    /// Closes the connection once everything that was sent is written. Nothing more is reported
-    /// about it.
+    /// Closes the connection once all queued messages are written. The node receives no further
+    /// inputs about this connection.
     pub fn close(&self, peer: Peer) {
         self.table().remove(&peer);
     }

@@ -38,7 +38,7 @@ pub struct ClusterIdentity {
     refused: Arc<Mutex<BTreeSet<u64>>>,
 }
 
-/// Rejected masters are logged once for each cluster, and for at most this many clusters.
+/// A rejection is logged only once per foreign cluster, and for at most this many clusters.
 const REFUSED_MAX: usize = 64;
 
 impl ClusterIdentity {
@@ -181,8 +181,8 @@ impl<T: Serialize + Send + 'static> MasterLinks<T> {
         }
     }
 
-    /// For each master, makes the link to it reconnect without delay. Used when that master
-    /// connects first.
+    /// For each other master, a signal that makes the link to that master reconnect immediately. It
+    /// is used when that master connects to this one.
     #[must_use]
     pub fn wakers(&self) -> BTreeMap<MasterId, Arc<Notify>> {
         let waker = |(id, link): (&MasterId, &Link<T>)| (*id, Arc::clone(&link.wake));
@@ -221,8 +221,8 @@ impl LinkWriter {
                     tracing::debug!(to = %self.id, "linked");
                     self.write(stream, &mut queue).await;
                     if linked.elapsed() > RETRY_MAX {
-                        // The link lasted, so the next attempt may follow soon. If the other master
-                        // rejects each link at once, the waits must get longer.
+                        // Reset the backoff only after a link that stayed up for a while. If the
+                        // other master rejects each link at once, the waits must keep growing.
                         wait = RETRY_MIN;
                     }
                     tracing::debug!(to = %self.id, "the link broke");
@@ -258,8 +258,8 @@ impl LinkWriter {
         }
     }
 
-    /// Writes messages until the connection breaks. The other master writes only a refusal, so
-    /// whatever a read returns is the first sign that the link is over.
+    /// Writes messages until the connection breaks. The other master never writes anything on this
+    /// connection except a refusal, so any result of a read means that the link is over.
     async fn write<T: Serialize>(&self, stream: Wire, queue: &mut mpsc::Receiver<T>) {
         let Stream {
             mut reader,
@@ -295,8 +295,8 @@ impl LinkWriter {
     }
 }
 
-/// Waits for `done`, and drops the messages sent meanwhile: they would be outdated when the other
-/// master is connected again. `None` once nothing more will be sent.
+/// Waits for `done`, and drops the messages that are queued meanwhile: they would be outdated by
+/// the time the other master is connected again. `None` if the queue has been closed.
 async fn dropping<T, F: Future>(queue: &mut mpsc::Receiver<T>, done: F) -> Option<F::Output> {
     tokio::pin!(done);
     loop {

@@ -408,7 +408,8 @@ mod tests {
             reader.next::<Today>().await.unwrap(),
             Some(Today::Existing(2))
         );
-        // No build of this version can have sent that.
+        // No build with this wire version can have sent this message, so it is an error instead of
+        // being skipped.
         let refused = reader.next::<Today>().await;
         assert!(matches!(refused, Err(FrameError::Decode(_))), "{refused:?}");
     }

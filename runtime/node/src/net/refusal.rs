@@ -1,7 +1,9 @@
-//! Tells the operator of a node why its native connections are refused.
+//! Tells a node why its native connections are refused, so that its operator finds the reason in
+//! the node's log.
 //!
-//! A refusal takes the place of a frame: `MARK: u32 LE | length: u32 LE | text`. It needs no
-//! message of a state machine, and earlier releases close the connection as for a long frame.
+//! A refusal takes the place of a frame: `MARK: u32 LE | length: u32 LE | text`. So it needs no
+//! message type in any state machine. Earlier releases take it for an oversized frame, and close
+//! the connection.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -22,7 +24,7 @@ const LINGER: (Duration, u64) = (Duration::from_secs(2), 1 << 20);
 /// A node tries again several times a second, but logs each cause only this often.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Further causes within the interval are not logged.
+/// The maximum number of different causes that are logged per interval.
 const WARNINGS_MAX: usize = 64;
 
 /// Sends `why`, and closes the connection.

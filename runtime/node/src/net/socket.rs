@@ -1,5 +1,6 @@
-//! How soon the host gives up a connection whose peer has disappeared without closing it: a host
-//! without power, a dead port of a switch, a firewall that forgot the connection.
+//! How soon the kernel gives up on a connection whose peer has disappeared without closing it, for
+//! example because its host lost power, a switch port died, or a firewall dropped the connection's
+//! state.
 //!
 //! By default Linux retransmits for 15 minutes, at longer and longer intervals. So it may also need
 //! up to two minutes to notice that a network works again.
@@ -33,8 +34,8 @@ impl TcpTimeouts {
         unacknowledged: Duration::from_secs(20),
         idle: Duration::from_secs(10),
     };
-    /// For HTTP. Long, since clients may read slowly, and a full receive buffer counts as
-    /// unacknowledged.
+    /// For HTTP. These are long, because clients may read slowly, and data that does not fit into a
+    /// client's receive buffer counts as unacknowledged.
     pub const HTTP: TcpTimeouts = TcpTimeouts {
         unacknowledged: Duration::from_secs(120),
         idle: Duration::from_secs(30),

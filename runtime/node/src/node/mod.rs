@@ -1,4 +1,5 @@
-//! How each state machine of the core is driven. Its ports are in the package of its role.
+//! Configures the node loop for each of the core's state machines. The ports of masters, agents and
+//! schedulers are in their own packages.
 
 pub mod framework;
 

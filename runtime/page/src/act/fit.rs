@@ -1,6 +1,6 @@
-//! The capacity verdict of a preview. The server takes an export filtered for the caller, so the
-//! verdict reveals nothing that the caller may not see. Unlike `tepui rehearse`, it does not
-//! simulate time.
+//! The capacity check of a preview: whether the cluster has enough free resources for a change. It
+//! runs on an export of the cluster that is filtered for the caller, so the verdict reveals nothing
+//! that the caller may not see. Unlike `tepui rehearse`, it does not simulate time.
 
 use super::Preview;
 use crate::answer::{Answer, Context, Need};
@@ -26,7 +26,8 @@ pub enum RoomQuestion {
         id: String,
         change: AppQuestion,
     },
-    /// A group gets this definition. The apps with the ids in `replaced` get new instances.
+    /// A change of a group to this definition. The instances of the apps listed in `replaced` are
+    /// replaced.
     Group {
         framework_id: String,
         definition: Value,
@@ -34,7 +35,7 @@ pub enum RoomQuestion {
     },
     /// One run of the job with this definition.
     Run { framework_id: String, job: Value },
-    /// The tasks of the agents with these ids.
+    /// Whether the tasks on the agents with these ids fit on other agents.
     Drain(Vec<String>),
     /// Another check, to be made as if these definitions were already deployed.
     After(Vec<Value>, Box<RoomQuestion>),
@@ -54,7 +55,7 @@ pub enum AppQuestion {
 /// The result of a capacity check. The default adds nothing to the preview.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RoomAnswer {
-    /// `None` without a verdict.
+    /// Whether the change fits, or `None` if the check could not decide.
     pub fits: Option<bool>,
     pub sentence: Option<String>,
 }
@@ -95,8 +96,8 @@ impl Preview {
         }
     }
 
-    /// Inserts the result of the capacity check. Call this before showing the preview. Returns a
-    /// need if the server must run the check first.
+    /// Inserts the result of the capacity check into the preview. Call this before showing the
+    /// preview. If the check has not run yet, returns the answer that asks the server to run it.
     pub(crate) fn add_room(&mut self, context: &Context<'_>) -> Option<Answer> {
         let (place, question) = self.room.take()?;
         let Some(answer) = context.request.room else {
@@ -172,7 +173,8 @@ impl RoomQuestion {
                     let scheduler = question.scheduler(export, is_job)?;
                     if !is_job {
                         let mut change = read_change(definition)?;
-                        // Only the capacity that the earlier definition finally uses matters.
+                        // The earlier definition's rolling update is not checked here. Only the
+                        // capacity that it uses once it is deployed matters.
                         capacity.keep_programs(&scheduler, &mut change, &[]);
                         capacity.assume(&scheduler, &change)?;
                     } else if let Some(job) = read_job(export, &scheduler, definition) {
@@ -187,7 +189,8 @@ impl RoomQuestion {
         }
     }
 
-    /// The scheduler of an earlier definition in the same file.
+    /// Returns the scheduler that would deploy an earlier definition in the same file. `is_job`
+    /// says whether that definition is a job.
     fn scheduler(&self, export: &Export, is_job: bool) -> Result<FrameworkId, Failure> {
         match self {
             RoomQuestion::App { framework_id, .. } | RoomQuestion::Group { framework_id, .. }
@@ -236,7 +239,7 @@ fn of_run(
     definition: &Value,
     earlier: &[Job],
 ) -> Result<RoomAnswer, Failure> {
-    // The scheduler rejects an invalid job with a better message.
+    // Leave an invalid job to the scheduler, which rejects it with a better message.
     let Some(job) = read_job(export, scheduler, definition) else {
         return Ok(RoomAnswer::default());
     };

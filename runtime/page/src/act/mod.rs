@@ -64,7 +64,7 @@ pub enum Act {
     ForgetScheduler {
         name: String,
     },
-    /// Replace a role's quota. Without guarantee and limit, the role has none.
+    /// Replace a role's quota. If neither a guarantee nor a limit is given, the quota is removed.
     Quota {
         role: String,
         #[serde(default)]
@@ -104,7 +104,7 @@ pub struct MachineName {
     pub ip: String,
 }
 
-/// A span of time in which machines will be down.
+/// A maintenance window: a period in which machines will be down.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Planned {
     pub from: Moment,
@@ -135,7 +135,8 @@ impl Act {
         }
     }
 
-    /// The objects that the change affects. The caller needs the permission for each.
+    /// The objects that the change affects. The caller needs the change's permission on each of
+    /// them.
     #[must_use]
     pub fn objects(&self) -> Vec<Object> {
         let named = self.named();

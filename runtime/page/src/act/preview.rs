@@ -22,7 +22,7 @@ pub struct Preview {
     pub title: String,
     /// The label of the confirmation button.
     pub button: String,
-    /// What will happen, one sentence each.
+    /// What will happen, with one sentence per effect.
     pub effects: Vec<String>,
     /// How many tasks the change stops.
     pub ends: usize,
@@ -31,8 +31,8 @@ pub struct Preview {
     pub typed: Option<String>,
     /// The web UI page of the changed object.
     pub page: String,
-    /// A fingerprint of the effects. If sent with the change, the change is refused when its
-    /// effects differ from this preview.
+    /// A fingerprint of the effects. A client can send it back with the change, which is then
+    /// refused if its effects no longer match this preview.
     pub expect: String,
     /// Whether the cluster has capacity for the tasks. Absent if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -51,7 +51,8 @@ impl Preview {
         crate::text::command(&self.rehearse)
     }
 
-    /// Whether the first argument of the rehearsal is `FILE`.
+    /// Whether the `tepui rehearse` command in `rehearse` has the placeholder `FILE` as its first
+    /// argument.
     #[must_use]
     pub fn needs_file(&self) -> bool {
         self.rehearse.get(1).is_some_and(|word| word == "FILE")
@@ -61,7 +62,7 @@ impl Preview {
 /// Describes what a change will do.
 ///
 /// # Errors
-/// If it names something that does not exist.
+/// If the change refers to an object that does not exist.
 pub(crate) fn preview(act: &Act, cluster: &Cluster) -> Result<Preview, String> {
     let mut preview = match act {
         Act::Kill { tasks } => kill(tasks, cluster)?,
@@ -105,8 +106,8 @@ pub(crate) fn preview(act: &Act, cluster: &Cluster) -> Result<Preview, String> {
         Act::Schedule { .. } | Act::Down { .. } | Act::Up { .. } => maintenance(act, cluster),
     };
     let mut hasher = DefaultHasher::new();
-    // In a busy cluster the count changes constantly. Require a new confirmation only if far more
-    // tasks would stop than the preview showed.
+    // In a busy cluster the number of tasks changes constantly. Require a new confirmation only if
+    // far more tasks would stop than the preview showed.
     let ends = preview.ends;
     let about = if ends <= 10 {
         ends as u32
@@ -240,7 +241,8 @@ fn load(agents: &[&Agent], cluster: &Cluster) -> (usize, String, Amounts) {
     (tasks, of.collect::<Vec<_>>().join(", "), used)
 }
 
-/// The warning about tasks that cannot start elsewhere.
+/// Returns a warning about the agents' tasks that have persistent volumes, and so cannot start
+/// elsewhere. Skips the tasks of frameworks for which `is_meant` returns false.
 fn bound(agents: &[&Agent], cluster: &Cluster, is_meant: fn(&Framework) -> bool) -> Option<String> {
     let tasks = cluster
         .tasks()
@@ -289,8 +291,8 @@ fn drain(
         preview.ask_for_room(RoomQuestion::Drain(ids.to_vec()));
         let drains = agents.iter().map(|agent| {
             let host = host_alone(&agent.hostname);
-            // Rehearse by host name only if that selects no other agents, since a host name means
-            // all its agents.
+            // In `tepui rehearse`, a host name selects all agents on that host. If the host has
+            // several, identify the agent by its id instead.
             let all = cluster.agents().values();
             let is_alone = all.filter(|one| host_alone(&one.hostname) == host).count() == 1;
             let name = if is_alone { host } else { &agent.id };
@@ -448,7 +450,7 @@ fn of_role(act: &Act, role: &str, cluster: &Cluster) -> Preview {
     }
 }
 
-/// The agents of machines, by address or name.
+/// Finds the agents that run on these machines, matching by IP address or host name.
 fn agents_on<'a>(machines: &[MachineName], cluster: &'a Cluster) -> Vec<&'a Agent> {
     let is_on = |agent: &&Agent| {
         let ip = agent.address.rsplit_once(':').map_or("", |(ip, _)| ip);

@@ -17,7 +17,8 @@ pub(super) fn elsewhere(drained: &[&Agent], used: Amounts, cluster: &Cluster) ->
     )]
 }
 
-/// What is free or offered on the other agents in use, and not reserved for unrelated roles.
+/// Sums the free and offered resources of the active agents that are not in `drained`. Resources
+/// reserved for unrelated roles are excluded.
 fn room(drained: &[&Agent], cluster: &Cluster) -> Amounts {
     let drained: BTreeSet<&str> = drained.iter().map(|agent| &*agent.id).collect();
     let mut roles = BTreeSet::new();

@@ -19,7 +19,7 @@ pub enum Refusal {
     Invalid(String),
     /// An error from an agent or scheduler.
     Failed(String),
-    /// Why the leader did not carry out a change.
+    /// The leader did not apply a change. Holds the reason.
     Rejected(String),
     /// A scheduler requires its user name and password.
     Unauthenticated,
@@ -64,7 +64,7 @@ impl<'a> Context<'a> {
         self
     }
 
-    /// A variable part of the path, decoded.
+    /// Returns the path parameter at `index`, decoded.
     #[must_use]
     pub fn name(&self, index: usize) -> &str {
         self.names.get(index).map_or("", String::as_str)
@@ -168,7 +168,7 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// A page with one message, or the same as JSON.
+    /// Responds with a single message, as an HTML page or as JSON.
     fn message(&self, status: u16, text: &str, next: &str) -> Response {
         if self.is_json {
             return json(status, &serde_json::json!({ "error": text, "next": next }));

@@ -20,11 +20,11 @@ use crate::time::Moment;
 #[derive(Clone, Copy)]
 pub struct Request<'a> {
     pub method: Method,
-    /// Without the query, still encoded.
+    /// The URL's path, without the query and still percent-encoded.
     pub path: &'a str,
-    /// What follows `?` in the address, still encoded.
+    /// The URL's query (after `?`), still percent-encoded.
     pub query: &'a str,
-    /// A form, or JSON below `/tepui/v1`.
+    /// The request body: form data, or JSON for paths under `/tepui/v1`.
     pub body: &'a str,
     /// Whether the client wants JSON, even for a path under `/ui`.
     pub accept_json: bool,
@@ -33,7 +33,8 @@ pub struct Request<'a> {
     pub policy: &'a dyn Policy,
     /// The result of the [`Need`] that the previous call returned.
     pub given: Option<&'a Given>,
-    /// The result of [`Need::Room`]. It leaves `given` as it was.
+    /// The result of [`Need::Room`]. It is a separate field so that `given` keeps its previous
+    /// value.
     pub room: Option<&'a crate::act::RoomAnswer>,
 }
 

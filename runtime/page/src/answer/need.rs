@@ -6,26 +6,28 @@ use serde::{Deserialize, Serialize};
 /// An operation that needs IO, which the server must perform for a handler.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Need {
-    /// Send the stream of events. `after` is the last id that the client received. This is the
-    /// whole answer: there is no second call.
+    /// Send the event stream. `after` is the id of the last event that the client received. The
+    /// stream is the response, so the handler is not called again.
     Stream { after: Option<String> },
     /// List a directory of a sandbox: [`Given::Directory`].
     Directory(Place),
     /// Read a part of a file: [`Given::Part`].
     Part { file: Place, part: Part },
-    /// Send a whole file as a download. This is the whole answer: there is no second call.
+    /// Send a whole file as a download. The file is the response, so the handler is not called
+    /// again.
     Download(Place),
     /// Ask the agents for sandboxes, and add their tasks to the cluster: [`Given::Recalled`].
     Sandboxes(SandboxSearch),
     /// Have the leader apply this change: [`Given::Acted`].
     Act(Act),
-    /// Ask the leader's allocator why something waits: [`Given::Why`].
+    /// Ask the leader's allocator why something is not being scheduled: [`Given::Why`].
     Why(WhyQuestion),
-    /// Ask the planner how many tasks of a shape fit: [`Given::Fit`].
+    /// Ask the planner how many tasks with the given resources fit: [`Given::Fit`].
     Fit(Shape),
     /// Run this capacity check on an export filtered for the caller: [`super::Request::room`].
     Room(RoomQuestion),
-    /// Send requests to a scheduler: [`Given::Replies`]. Up to two more such needs can follow.
+    /// Send requests to a scheduler: [`Given::Replies`]. A handler can return this up to three
+    /// times per request.
     Calls(Calls),
 }
 
@@ -34,13 +36,14 @@ pub enum Need {
 pub enum Given {
     Directory(Result<Vec<Entry>, String>),
     Part(Result<Text, String>),
-    /// How many tasks were added.
+    /// The number of tasks that the sandbox search added to the cluster.
     Recalled(usize),
-    /// What was done, in one sentence; or why not.
+    /// A sentence that describes the applied change, or the reason why it failed.
     Acted(Result<String, String>),
     Why(Result<Why, String>),
     Fit(Result<Fit, String>),
-    /// The replies to all calls of this request so far, in order; or why one has none.
+    /// The results of all scheduler calls made for this request so far, in order. Each is a reply,
+    /// or the reason why none arrived.
     Replies(Vec<Result<Reply, String>>),
 }
 
@@ -60,16 +63,17 @@ pub struct Place {
     pub former_agent_id: Option<String>,
     pub framework_id: String,
     pub executor_id: String,
-    /// The task of a pod's container. It has a sandbox of its own, inside that of the executor.
+    /// For a container of a pod, its task id. Such a task has its own sandbox inside the executor's
+    /// sandbox.
     pub member: Option<String>,
-    /// Below the sandbox, without `..`; empty for the sandbox itself.
+    /// The path relative to the sandbox, without `..`. Empty for the sandbox itself.
     pub path: String,
 }
 
 /// A part of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// The last bytes.
+    /// The end of the file.
     End {
         length: u64,
     },

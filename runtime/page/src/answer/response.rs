@@ -6,7 +6,7 @@ pub const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self
     img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; \
     frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types tepui";
 
-/// A complete answer.
+/// A complete HTTP response.
 #[derive(Clone, Debug)]
 pub struct Response {
     pub status: u16,

@@ -113,7 +113,7 @@ fn path(path: Safe<String>) -> String {
     path.0
 }
 
-/// The hosts of the first few of `count` agents.
+/// Lists the host names of the first few agents. `count` is the total number of agents.
 fn hosts<'a>(agents: impl Iterator<Item = &'a Agent>, count: usize) -> String {
     const NAMED: usize = 3;
     let named: Vec<&str> = agents
@@ -140,7 +140,8 @@ fn no_spare_master(cluster: &Cluster, _: Moment, found: &mut Finder) {
     let voting = cluster.masters.iter().filter(|master| master.votes);
     let answering = voting.clone().filter(|master| master.answers).count();
     let silent = voting.count() - answering;
-    // A single-master cluster never has a spare master, but that is the operator's choice.
+    // A single-master cluster can never survive a master failure. That is the operator's choice, so
+    // it is not reported.
     if silent > 0 && cluster.about.leader.is_some() && answering <= cluster.about.quorum as usize {
         let text = format!(
             "{} unresponsive: if one more fails, no leader can be elected",
@@ -230,7 +231,8 @@ fn agents_away(cluster: &Cluster, now: Moment, found: &mut Finder) {
 
 fn no_agent_in_use(cluster: &Cluster, _: Moment, found: &mut Finder) {
     use AgentState::{Deactivated, Down, Drained, Draining, InUse, Unlisted};
-    // Unreachable agents have their own condition, and a new cluster has no agents at all.
+    // Skip two cases: unreachable agents are reported by a separate condition, and a new cluster
+    // has no agents yet.
     let aside =
         cluster.count_agents(|state| matches!(state, Deactivated | Down | Drained | Draining));
     let unlisted = cluster.count_agents(|state| state == Unlisted);

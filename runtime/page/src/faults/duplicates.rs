@@ -27,7 +27,8 @@ pub(super) fn find(cluster: &Cluster, _: Moment, found: &mut Finder) {
     }
 }
 
-/// Connected agents with one key and different IP addresses. One host may run several agents.
+/// Returns pairs of connected agents that have the same host key but different IP addresses. Agents
+/// with the same IP address may share a key, because one host can run several agents.
 fn shared_keys(cluster: &Cluster) -> Vec<[&Agent; 2]> {
     fn ip(agent: &Agent) -> Option<&str> {
         Some(agent.address.rsplit_once(':')?.0)
@@ -48,7 +49,8 @@ fn shared_keys(cluster: &Cluster) -> Vec<[&Agent; 2]> {
     pairs
 }
 
-/// A note for each agent that was accepted although its volumes may be an older copy.
+/// Returns a note for each agent that the leader accepted although its volumes may be an outdated
+/// copy.
 pub(super) fn unverified(cluster: &Cluster) -> impl Iterator<Item = Fault> {
     let notes = cluster.duplicates.iter().filter_map(|copy| {
         let used_at = copy.accepted_with_data_of?.near(copy.since);

@@ -16,7 +16,7 @@ use crate::time::Moment;
 use crate::view::arguments;
 use serde::{Deserialize, Serialize};
 
-/// The longest sentence of a fault, in bytes.
+/// The maximum length of a fault's text, in bytes.
 const TEXT_BYTES_MAX: usize = 290;
 
 pub const APP_FAILS: &str = "app_fails";
@@ -24,8 +24,8 @@ pub const APP_SHORT: &str = "app_short";
 pub const APP_DEPLOYMENT_FAILED: &str = "app_setback";
 pub const JOB_FAILED: &str = "job_failed";
 
-/// The id and the meaning of the conditions that only schedulers can report. The masters' metrics
-/// lack them.
+/// The id and meaning of each condition that only the schedulers can detect. These conditions do
+/// not appear in the masters' metrics.
 pub const SCHEDULED: [(&str, &str); 7] = [
     (
         DATA_UNAVAILABLE,
@@ -64,8 +64,9 @@ pub fn meanings() -> impl Iterator<Item = (&'static str, &'static str)> {
 /// The fragment appended to an app's page URL in problems about its volumes.
 pub(crate) const VOLUMES_ANCHOR: &str = "#volumes";
 
-/// Removes duplicate problems: when both a master and a scheduler report an app or job, and when an
-/// app lacks instances because it is waiting for its data.
+/// Removes duplicate problems. Duplicates arise when both a master and a scheduler report the same
+/// app or job, and when an app is reported both for missing instances and for the missing data that
+/// causes this.
 pub fn merge(faults: &mut Vec<Fault>) {
     let waiting = faults
         .iter()
@@ -87,7 +88,7 @@ pub enum Severity {
     Warning,
 }
 
-/// A condition that may hold.
+/// A kind of problem that a cluster can have.
 #[derive(Clone, Copy)]
 pub struct Condition {
     /// The condition's id, which is the same in JSON, metrics and alert rules.
@@ -108,7 +109,7 @@ pub struct Fault {
     pub count: usize,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<Moment>,
-    /// One sentence for people, without the time.
+    /// A one-sentence description, which does not include the start time.
     pub text: String,
     /// The page that shows what is affected.
     pub page: String,
@@ -117,7 +118,8 @@ pub struct Fault {
 }
 
 impl Fault {
-    /// Builds a warning about one object. The first word of `command` is also the name of its page.
+    /// Builds a warning about one object. The first word of `command`, such as `agents`, is also
+    /// the name of the web UI page that the warning links to.
     #[must_use]
     pub fn warning(id: &str, text: &str, command: &[&str]) -> Fault {
         Fault {

@@ -59,7 +59,7 @@ pub const NOTES: &[(&str, &str)] = &[
     ),
 ];
 
-/// The most schedulers that a note names.
+/// The maximum number of schedulers listed in a note.
 const NAMED: usize = 3;
 
 /// Returns the notes that the masters can compute without querying a scheduler.
@@ -80,8 +80,8 @@ fn unauthenticated(cluster: &Cluster) -> Option<Fault> {
     if cluster.about.is_secure {
         return None;
     }
-    // Nodes of earlier releases do not report whether they are exposed, so infer it from their
-    // address.
+    // Nodes of earlier releases do not report whether they listen beyond loopback, so infer that
+    // from their address.
     let is_exposed = |address: &str| {
         let reported = cluster
             .releases

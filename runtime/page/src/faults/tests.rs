@@ -15,7 +15,8 @@ fn texts(cluster: &crate::model::Cluster) -> Vec<String> {
 fn a_sound_cluster_has_no_faults() {
     for size in [Size::Empty, Size::One, Size::Well] {
         let mut cluster = sample::cluster(size);
-        // One sample role has less than its guarantee.
+        // Remove the sample's roles, because one of them has less than its guarantee, which is a
+        // fault.
         cluster.set_roles([]);
         assert_eq!(texts(&cluster), Vec::<String>::new(), "{size:?}");
     }
@@ -51,7 +52,7 @@ fn an_application_that_keeps_failing_is_one_fault() {
         task.state = TaskState::Failed;
         task.changed_at = Moment(NOW.0 - number * MINUTE);
         cluster.put_task(task.clone());
-        // Reported again: the same failure.
+        // Reporting the same task again must not count as another failure.
         cluster.put_task(task.clone());
     }
     let faults = find(&cluster, NOW);

@@ -20,25 +20,27 @@ pub fn cpus(milli: impl Plain<i64>) -> Safe<String> {
     Safe(separated(&text::cpus(milli.plain())))
 }
 
-/// As in `1 task`. `thing` must have no markup.
+/// Formats a count with its noun, as in `1 task`. `thing` is not escaped, so it must not contain
+/// markup.
 #[must_use]
 pub fn counted(number: impl fmt::Display, thing: &'static str) -> Safe<String> {
     Safe(text::counted(number, thing))
 }
 
-/// Thousandths of CPUs with their unit, as in `1 CPU`.
+/// Formats thousandths of a CPU with the unit, as in `1 CPU`.
 #[must_use]
 pub fn of_cpus(milli: impl Plain<i64>) -> Safe<String> {
     counted(text::cpus(milli.plain()), "CPU")
 }
 
-/// Thousandths of MiB in the unit that needs the fewest digits, as in `1.5 GiB`.
+/// Formats an amount given in thousandths of a MiB, in the unit that needs the fewest digits, as in
+/// `1.5 GiB`.
 #[must_use]
 pub fn mib(milli: impl Plain<i64>) -> Safe<String> {
     unbroken(&text::mib(milli.plain()))
 }
 
-/// The share of a part, as in `61 %`.
+/// Formats `part` as a percentage of `total`, as in `61 %`.
 #[must_use]
 pub fn percent(part: impl Plain<i64>, total: impl Plain<i64>) -> Safe<String> {
     let share = text::percent(part.plain() as f64, total.plain() as f64);
@@ -50,7 +52,7 @@ fn unbroken(amount: &str) -> Safe<String> {
     Safe(amount.replace(' ', "\u{a0}"))
 }
 
-/// MiB in the unit that needs the fewest digits.
+/// Formats an amount given in MiB, in the unit that needs the fewest digits.
 #[must_use]
 pub fn units(mib: impl Plain<f64>) -> Safe<String> {
     self::mib(milli(mib.plain()))
@@ -62,13 +64,14 @@ pub fn bytes(size: impl Plain<u64>) -> Safe<String> {
     unbroken(&text::bytes(size.plain()))
 }
 
-/// A share from 0 to 1, as in `12 %`.
+/// Formats a fraction from 0 to 1 as a percentage, as in `12 %`.
 #[must_use]
 pub fn share(share: impl Plain<f64>) -> Safe<String> {
     percent((share.plain() * 1e6) as i64, 1_000_000)
 }
 
-/// The class of an agent's cell in the map: its state, or how full it is.
+/// The CSS class of an agent's cell in the cluster map. It shows the agent's state, or how full the
+/// agent is.
 #[must_use]
 pub fn cell(state: &AgentState, given: &Amounts, total: &Amounts) -> &'static str {
     match state {
@@ -87,7 +90,7 @@ pub struct Bar {
     parts: Vec<(&'static str, f64)>,
 }
 
-/// A bar of parts in `total`, each with its class in the style sheet.
+/// Draws a stacked bar whose full width is `total`. Each part is a CSS class and an amount.
 #[must_use]
 pub fn bar(total: impl Plain<i64>, parts: &[(&'static str, i64)]) -> Safe<Bar> {
     let total = total.plain();

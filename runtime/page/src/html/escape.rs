@@ -12,7 +12,7 @@ pub struct Escape;
 
 impl Escaper for Escape {
     fn write_escaped_str<W: Write>(&self, mut dest: W, text: &str) -> fmt::Result {
-        // Fast path: a string has no more characters than bytes.
+        // Fast path: the length in bytes is an upper bound on the number of characters.
         if text.len() <= CHARS_MAX {
             return escaped(&mut dest, text);
         }
@@ -50,11 +50,11 @@ fn escaped(dest: &mut impl Write, text: &str) -> fmt::Result {
     dest.write_str(&text[done..])
 }
 
-/// A string that is never truncated, such as a filter in its field.
+/// A string that is escaped but never truncated, such as the filter in a search field.
 #[derive(Clone, Copy, Debug)]
 pub struct Whole<'a>(&'a str);
 
-/// The text, escaped but not cut.
+/// Escapes `text` without truncating it.
 pub const fn whole(text: &str) -> Safe<Whole<'_>> {
     Safe(Whole(text))
 }

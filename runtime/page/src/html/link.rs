@@ -6,7 +6,7 @@ use askama::filters::Safe;
 /// Longer names are truncated in URLs, which breaks the link. Mesos limits ids to 255 bytes.
 const BYTES_MAX: usize = 2000;
 
-/// Encodes a name, or the beginning of one that is too long for an address.
+/// Percent-encodes a name. A name that is too long for a URL is truncated first.
 #[must_use]
 pub fn encoded(text: &str) -> String {
     crate::encoded(start(text, BYTES_MAX))
@@ -55,7 +55,7 @@ pub fn list(page: &str, filter: impl AsRef<str>) -> Safe<String> {
     Safe(path)
 }
 
-/// A term of a filter for exactly this value.
+/// Builds a filter term that matches exactly this value.
 #[must_use]
 pub fn term(field: &str, value: &str) -> String {
     let value = value.replace('"', "");
@@ -70,7 +70,7 @@ pub fn term(field: &str, value: &str) -> String {
     }
 }
 
-/// A term of a filter for exactly this label or attribute.
+/// Builds a filter term that matches exactly this label or attribute.
 #[must_use]
 pub fn pair(field: &str, key: &str, value: &str) -> String {
     format!(
@@ -83,7 +83,7 @@ pub fn pair(field: &str, key: &str, value: &str) -> String {
 /// A link to a port on an agent's host. A host with an invalid name gets no link.
 #[must_use]
 pub fn port(hostname: &str, number: u16) -> Safe<String> {
-    // Agents without a name are shown with their own port.
+    // An agent without a host name is displayed as `IP:PORT`, so strip that port first.
     let hostname = match hostname.rsplit_once(':') {
         Some((host, own)) if own.parse::<u16>().is_ok() && !host.ends_with(':') => host,
         _ => hostname,

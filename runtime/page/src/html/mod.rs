@@ -1,4 +1,5 @@
-//! Pieces of HTML that templates share. Everything from outside is escaped, here or by [`Escape`].
+//! HTML fragments shared by the templates. All untrusted input is escaped, either here or by
+//! [`Escape`].
 
 mod amounts;
 mod escape;

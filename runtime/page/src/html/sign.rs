@@ -19,7 +19,7 @@ impl Sign {
         }
     }
 
-    /// The id of its symbol.
+    /// The id of the icon's SVG symbol.
     pub const fn shape(&self) -> &'static str {
         self.shape
     }
@@ -44,13 +44,13 @@ impl<T: Signed> Signed for &T {
     }
 }
 
-/// The sign of a state.
+/// Returns the icon and label for a state.
 pub fn sign(state: impl Signed) -> Safe<Sign> {
     Safe(state.sign())
 }
 
 impl Family {
-    /// The family's class in the style sheet.
+    /// The CSS class for this group of task states.
     #[must_use]
     pub const fn class(self) -> &'static str {
         match self {

@@ -11,7 +11,7 @@ pub struct When {
     is_relative: bool,
 }
 
-/// As in `4 min`: the time that has passed.
+/// Formats the time elapsed since `at`, as in `4 min`.
 pub fn ago(at: impl Plain<Moment>, now: impl Plain<Moment>) -> Safe<When> {
     Safe(When {
         at: at.plain(),

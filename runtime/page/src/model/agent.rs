@@ -18,11 +18,11 @@ pub enum AgentState {
     DiskFull,
     /// Its host is not on the leader's whitelist, so it receives no new tasks.
     Unlisted,
-    /// An operator drains it; tasks still run there.
+    /// An operator is draining the agent, and tasks are still running on it.
     Draining,
     /// Drained: nothing runs there, and it receives no tasks.
     Drained,
-    /// It receives no new tasks.
+    /// Scheduling is disabled on the agent, so it receives no new tasks.
     Deactivated,
     /// Its machine is down for maintenance.
     Down,
@@ -51,7 +51,7 @@ impl AgentState {
         AgentState::Gone,
     ];
 
-    /// The state as a word for people.
+    /// The state's display name.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
@@ -103,7 +103,8 @@ impl AgentState {
         matches!(self, AgentState::Disconnected | AgentState::Missing)
     }
 
-    /// Whether the agent's resources count for the cluster, as used or as free.
+    /// Whether the agent's resources are included in the cluster's totals of used and free
+    /// resources.
     #[must_use]
     pub const fn has_capacity(self) -> bool {
         !matches!(
@@ -127,7 +128,7 @@ pub struct Agent {
     pub zone: Arc<str>,
     pub attributes: Arc<[(Arc<str>, Arc<str>)]>,
     pub state: AgentState,
-    /// Since when the agent is in this state.
+    /// When the agent entered this state.
     pub since: Moment,
     pub registered_at: Moment,
     /// When the agent last registered again, for example after its upgrade.
@@ -143,7 +144,7 @@ pub struct Agent {
     pub volumes: Arc<[Volume]>,
     /// The number of consecutive unanswered pings.
     pub pings_missed: u32,
-    /// When a drain must be over, if the operator set a time.
+    /// The deadline of the drain, if the operator set one.
     pub drain_ends_at: Option<Moment>,
 }
 
@@ -169,7 +170,7 @@ pub struct Executor {
 pub struct Volume {
     pub id: Arc<str>,
     pub role: Arc<str>,
-    /// Where tasks see it.
+    /// The path at which tasks see the volume.
     pub path: Arc<str>,
     /// In MiB.
     pub size: u64,
@@ -185,9 +186,9 @@ pub struct AgentWait {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaitReason {
     Election,
-    /// The election was the first since the masters started.
+    /// The leader waits because this was the first election since the masters started.
     ColdStart,
-    /// More than half of the agents are away.
+    /// The leader waits because more than half of the agents are out of contact.
     MassFailure,
 }
 
@@ -198,6 +199,7 @@ pub struct Duplicate {
     /// A message with both addresses and what to do.
     pub text: String,
     pub since: Moment,
-    /// If the host was accepted, when its volumes were last used before that.
+    /// Set if the leader accepted the host: the time at which its volumes had last been used before
+    /// then.
     pub accepted_with_data_of: Option<Moment>,
 }

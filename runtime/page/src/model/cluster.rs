@@ -24,7 +24,7 @@ pub struct About {
     pub address: Arc<str>,
     /// The leader's id, or `None` if there is no leader.
     pub leader: Option<Arc<str>>,
-    /// When the leader was elected, or since when there has been none.
+    /// When the leader was elected or, if there is no leader, when the cluster lost it.
     pub elected_at: Moment,
     /// How many masters must answer before a change is durable.
     pub quorum: u32,
@@ -33,7 +33,7 @@ pub struct About {
 }
 
 impl About {
-    /// The scheme of the masters' addresses.
+    /// The URL scheme of the masters: `http` or `https`.
     #[must_use]
     pub const fn scheme(&self) -> &'static str {
         if self.is_secure { "https" } else { "http" }
@@ -53,7 +53,8 @@ pub struct Totals {
     pub stranded: Amounts,
 }
 
-/// The least free amount for which Mesos makes an offer: 0.01 CPUs or 32 MiB, in thousandths.
+/// The minimum free amounts for which Mesos makes an offer: 0.01 CPUs and 32 MiB of memory. Both
+/// constants are in thousandths.
 const CPUS_MIN: i64 = 10;
 const MEM_MIN: i64 = 32_000;
 
@@ -91,7 +92,8 @@ pub struct Cluster {
     pub masters: Vec<Master>,
     /// Planned and current maintenance, the earliest first.
     pub maintenance: Vec<Window>,
-    /// The names under which the masters store states of schedulers, as in `service/marathon`.
+    /// The names under which the masters store the state of each scheduler, such as
+    /// `service/marathon`.
     pub schedulers: Vec<String>,
     /// The releases of masters and agents, by address. Nodes that never responded are absent.
     pub releases: HashMap<Arc<str>, Release>,
@@ -103,17 +105,18 @@ pub struct Cluster {
     pub(super) agents: BTreeMap<Arc<str>, Agent>,
     /// Each agent's host name, cached because task lists need it for every row.
     pub(super) hosts: HashMap<Arc<str>, Arc<str>>,
-    /// The newest measurement of each agent that has one.
+    /// The latest measured resource usage, by agent id. Agents without a measurement are absent.
     pub(super) measured: HashMap<Arc<str>, Measured>,
     pub(super) agent_states: [u32; AgentState::ALL.len()],
     pub(super) frameworks: BTreeMap<Arc<str>, Framework>,
     pub(super) roles: BTreeMap<Arc<str>, Role>,
     pub(super) offers: HashMap<Arc<str>, Offer>,
     pub(super) offered_on: HashMap<Arc<str>, Amounts>,
-    /// How many offers each framework has not answered.
+    /// The number of outstanding offers, by framework id.
     pub(super) held: HashMap<Arc<str>, usize>,
     pub(super) tasks: Tasks,
-    /// Framework and id of the tasks that were found on agents, oldest first.
+    /// The framework id and task id of each finished task that was found by searching the agents'
+    /// sandboxes, oldest first.
     pub(super) recalled: VecDeque<(Arc<str>, Arc<str>)>,
     pub(super) timeline: VecDeque<Event>,
     pub(super) totals: Totals,
@@ -228,7 +231,7 @@ impl Cluster {
         &self.totals
     }
 
-    /// What is offered on one agent.
+    /// The sum of the outstanding offers for one agent.
     #[must_use]
     pub fn offered_on(&self, agent_id: &str) -> Amounts {
         self.offered_on.get(agent_id).copied().unwrap_or_default()
@@ -240,7 +243,7 @@ impl Cluster {
         self.held.get(framework_id).copied().unwrap_or(0)
     }
 
-    /// What tasks and executors have been given on one agent.
+    /// The resources allocated to tasks and executors on one agent.
     #[must_use]
     pub fn used_on(&self, agent: &Agent) -> Amounts {
         if !agent.state.has_capacity() {
@@ -290,9 +293,10 @@ impl Cluster {
         self.agents.insert(agent.id.clone(), agent);
     }
 
-    /// Like [`Self::put_agent`], for an agent that was read at a different time than the offers.
-    /// `offered` is what was offered on it at that time. `free` is adjusted by the difference from
-    /// the known offers, so that [`Self::used_on`] stays correct.
+    /// Like [`Self::put_agent`], for an agent whose state was read at a different time than the
+    /// cluster's offers. `offered` is the sum of the agent's offers when its state was read. The
+    /// agent's `free` is adjusted by the difference between `offered` and the offers stored here,
+    /// so that [`Self::used_on`] stays correct.
     pub fn put_agent_with_offered(&mut self, mut agent: Agent, offered: Amounts) {
         agent.free += offered;
         agent.free = agent.free.without(&self.offered_on(&agent.id));
@@ -310,7 +314,7 @@ impl Cluster {
         Some(agent)
     }
 
-    /// Replaces the measurement of an agent. Unknown agents are ignored.
+    /// Replaces the measured resource usage of an agent. Unknown agents are ignored.
     pub fn put_measured(&mut self, agent_id: &Arc<str>, measured: Option<Measured>) {
         match measured {
             Some(measured) if self.agents.contains_key(agent_id) => {

@@ -12,7 +12,7 @@ const KEPT: usize = 1000;
 /// The maximum number of apps tracked.
 const APPS: usize = 10_000;
 
-/// Which applications failed lately, and how often.
+/// Counts the recent task failures of each app.
 #[derive(Clone, Debug, Default)]
 pub struct Failures(HashMap<(Arc<str>, Box<str>), Recent>);
 
@@ -24,7 +24,7 @@ struct Recent {
     task_id: Arc<str>,
 }
 
-/// An application that failed lately.
+/// An app whose tasks failed recently.
 #[derive(Clone, Copy, Debug)]
 pub struct Failing<'a> {
     pub framework_id: &'a Arc<str>,
@@ -33,7 +33,7 @@ pub struct Failing<'a> {
     pub first: Moment,
     /// The newest failed task.
     pub task_id: &'a str,
-    /// What that task reported.
+    /// The status of the newest failed task.
     pub newest: Option<&'a Status>,
 }
 
@@ -94,7 +94,8 @@ impl Failures {
         }
     }
 
-    /// The applications for whose framework and newest failed task `is_visible` returns true.
+    /// Returns a copy with only the visible apps. `is_visible` receives an app's framework id and
+    /// the id of its newest failed task.
     pub(super) fn filtered(&self, is_visible: &dyn Fn(&str, &str) -> bool) -> Failures {
         let all = self.0.iter();
         let own =

@@ -24,8 +24,8 @@ pub trait Visible {
 }
 
 impl Cluster {
-    /// A copy without what is not visible. It takes time in proportion to the agents, and to the
-    /// tasks of visible frameworks.
+    /// Returns a copy of the cluster that contains only what is visible. The cost is linear in the
+    /// number of agents and in the number of tasks of visible frameworks.
     #[must_use]
     pub fn filtered(&self, visible: &dyn Visible) -> Cluster {
         let mut own = Cluster {

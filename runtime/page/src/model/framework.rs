@@ -7,7 +7,7 @@ use std::sync::Arc;
 pub enum FrameworkState {
     /// Its scheduler is subscribed.
     Connected,
-    /// Its scheduler disconnected, and may return until `ends_at`.
+    /// Its scheduler disconnected, and can reconnect until `ends_at`.
     Away,
     /// Reported only by its agents: its scheduler has not subscribed since the last election.
     Recovered,
@@ -15,7 +15,7 @@ pub enum FrameworkState {
 }
 
 impl FrameworkState {
-    /// The state as a word for people.
+    /// The state's display name.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
@@ -51,9 +51,10 @@ pub struct Framework {
     pub webui_url: Arc<str>,
     /// The API at `webui_url`. Only set for the schedulers whose leader the masters elect.
     pub api: Option<crate::schedulers::Api>,
-    /// The resources of its next task, as in `cpus:1;mem:64`. Empty unless a label names them.
+    /// The resources that its next task needs, such as `cpus:1;mem:64`. Empty unless the framework
+    /// announces them in a label.
     pub asks_for: Arc<str>,
-    /// Whether its API listens beyond loopback without authentication, by its own report.
+    /// Whether the framework reports that its API listens beyond loopback without authentication.
     pub is_exposed: bool,
     pub roles: Arc<[Arc<str>]>,
     /// The roles in which it suppressed offers.
@@ -61,7 +62,7 @@ pub struct Framework {
     /// Mesos' names, such as `GPU_RESOURCES`.
     pub capabilities: Arc<[Arc<str>]>,
     pub state: FrameworkState,
-    /// Since when it is in this state.
+    /// When the framework entered this state.
     pub since: Moment,
     pub registered_at: Moment,
     /// When its tasks are killed unless its scheduler reconnects.
@@ -80,7 +81,7 @@ pub struct OfferHistory {
     pub newest: Arc<[PastOffer]>,
 }
 
-/// One offer, and what became of it.
+/// A past offer and its outcome.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PastOffer {
     pub at: Moment,
@@ -88,6 +89,6 @@ pub struct PastOffer {
     pub hostname: Arc<str>,
     pub role: Arc<str>,
     pub resources: super::Amounts,
-    /// As in `refused for 2 min`.
+    /// What the framework did with the offer, such as `refused for 2 min`.
     pub outcome: Arc<str>,
 }

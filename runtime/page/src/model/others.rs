@@ -13,14 +13,14 @@ pub struct Role {
     /// Ids of the frameworks that are subscribed to the role or use resources in it.
     pub frameworks: Arc<[Arc<str>]>,
     pub guarantee: Amounts,
-    /// Absent resources have no limit.
+    /// The role's quota limit. Resources that are not set are unlimited.
     pub limit: Limit,
     /// What counts towards guarantee and limit: resources in use, and reserved ones.
     pub consumed: Amounts,
     pub allocated: Amounts,
     pub offered: Amounts,
     pub reserved: Amounts,
-    /// The role's position in the order of the next offers, starting at 1.
+    /// The role's position in the order in which roles receive the next offers, starting at 1.
     pub turn: Option<u32>,
 }
 
@@ -60,17 +60,17 @@ pub struct Master {
     pub votes: bool,
     /// Whether it responds to the leader.
     pub answers: bool,
-    /// How far it has read the replicated log.
+    /// The position up to which this master has read the replicated log.
     pub position: u64,
     /// The 99th percentile of the time that a write to its disk takes, in milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fsync_p99_ms: Option<f64>,
-    /// The used share of its disk, from 0 to 1.
+    /// The fraction of its disk that is used, from 0 to 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_used: Option<f64>,
 }
 
-/// A span of time in which machines are down for maintenance.
+/// A maintenance window: a period in which machines are down.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Window {
     pub from: Moment,
@@ -87,7 +87,8 @@ pub struct Machine {
     /// The agent on this machine, if one is known.
     pub agent_id: Option<Arc<str>>,
     pub is_down: bool,
-    /// How many frameworks accepted and declined to leave.
+    /// The number of frameworks that agreed to vacate the machine. `declined` counts those that
+    /// refused.
     pub accepted: u32,
     pub declined: u32,
 }
@@ -113,7 +114,7 @@ pub struct Event {
 }
 
 impl Event {
-    /// An event that has no id yet, and names no agent, framework, task or operator.
+    /// Creates an event that has no id yet, and refers to no agent, framework, task or operator.
     #[must_use]
     pub fn new(at: Moment, kind: EventKind, text: impl Into<Arc<str>>) -> Event {
         Event {
@@ -165,7 +166,7 @@ impl EventKind {
 pub struct Release {
     /// As in `0.2.0`.
     pub version: Arc<str>,
-    /// Empty if the build has not recorded it.
+    /// The commit that the binary was built from. Empty if the build did not record it.
     pub commit: Arc<str>,
     /// Whether the node listens beyond loopback. `None` if it has not reported that.
     #[serde(skip)]

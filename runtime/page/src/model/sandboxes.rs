@@ -5,26 +5,26 @@ use crate::time::Moment;
 use serde::Deserialize;
 use std::sync::Arc;
 
-/// The maximum number of such tasks that are cached. Evicted ones are searched for again when
-/// needed.
+/// The maximum number of cached tasks from sandbox searches. An evicted task is searched for again
+/// when it is needed.
 const RECALLED_MAX: usize = 2_000;
 
 const NO_RECORD: &str =
     "The task has finished. Its files remain, but there is no record of its result.";
 
-/// An entry of an agent's `/sandboxes`. If the agent has no record of the task either, it has only
-/// the ids and the time.
+/// An entry of an agent's `/sandboxes`. If the agent has no record of the task either, the entry
+/// contains only the ids and the end time.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Sandbox {
-    /// The id that the agent has now.
+    /// The current id of the agent that found the sandbox.
     pub found_by: Arc<str>,
     /// The id that the agent had when it ran the task.
     pub agent_id: Arc<str>,
     pub framework_id: Arc<str>,
     pub executor_id: Arc<str>,
     pub task_id: Arc<str>,
-    /// Since the Unix epoch.
+    /// When the task finished, in milliseconds since the Unix epoch.
     pub ended_millis: u64,
     pub name: Option<Arc<str>>,
     pub role: Option<Arc<str>>,
@@ -34,7 +34,7 @@ pub struct Sandbox {
 }
 
 impl Cluster {
-    /// Whether the cluster has this task, and the agent that has its files.
+    /// Whether the cluster contains both this task and the agent that stores its files.
     #[must_use]
     pub fn has_sandbox(&self, framework_id: &str, task_id: &str) -> bool {
         let Some(task) = self.tasks.get(framework_id, task_id) else {
@@ -79,8 +79,8 @@ impl Cluster {
         if self.recalled.len() >= RECALLED_MAX
             && let Some((framework_id, task_id)) = self.recalled.pop_front()
         {
-            // The framework may have reused the id. Only the leader's own tasks have a description,
-            // so those are kept.
+            // The framework may have reused the id for a new task, which must not be evicted. Such
+            // a task has `info`, while a task from a sandbox search does not.
             let oldest = self.tasks.get(&framework_id, &task_id);
             if oldest.is_some_and(|task| task.info.is_none()) {
                 self.tasks.remove(&framework_id, &task_id);
@@ -140,7 +140,8 @@ impl Cluster {
     }
 }
 
-/// The name that the schedulers of apps and jobs give to the task with this id.
+/// Derives a task's name from its id, in the same way as `tepui service` and `tepui cron` name
+/// their tasks.
 fn name_of(task_id: &str) -> Arc<str> {
     if let Some(job) = job_of(task_id) {
         return Arc::from(format!("ChronosTask:{job}"));

@@ -87,7 +87,7 @@ impl TaskState {
         }
     }
 
-    /// The state as a word for people.
+    /// The state's display name.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
@@ -139,7 +139,7 @@ pub trait Describe: Send + Sync {
     /// The description as JSON.
     fn json(&self) -> serde_json::Value;
 
-    /// The user that the description names.
+    /// The user that the task runs as, if the description specifies one.
     fn user(&self) -> Option<&str> {
         None
     }
@@ -175,7 +175,8 @@ pub struct Task {
     pub labels: Arc<[(Arc<str>, Arc<str>)]>,
     /// The result of the newest health check.
     pub healthy: Option<bool>,
-    /// Since when the framework has not acknowledged the newest status.
+    /// If the framework has not acknowledged the latest status update, the time since which it has
+    /// been waiting for that.
     pub unacknowledged_since: Option<Moment>,
     /// Oldest first.
     pub statuses: Arc<[Status]>,
@@ -186,7 +187,7 @@ pub struct Task {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Port {
     pub number: u16,
-    /// As the task's discovery information names it; often empty.
+    /// The port's name in the task's discovery information. Often empty.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub name: Arc<str>,
 }
@@ -204,8 +205,8 @@ pub struct Status {
 }
 
 impl Task {
-    /// The application that the task is an instance of: the label `application`, or the name
-    /// without the number at its end.
+    /// The app that the task is an instance of: the value of the label `application`, or else the
+    /// task's name without its trailing number.
     #[must_use]
     pub fn app(&self) -> &str {
         let label = self.labels.iter().find(|(key, _)| &**key == "application");

@@ -80,12 +80,12 @@ impl Tasks {
         framework.flat_map(|framework| framework.tasks.values())
     }
 
-    /// The ids of all agents that have or had one of the tasks.
+    /// The ids of all agents on which any of these tasks runs or ran.
     pub fn agent_ids(&self) -> impl Iterator<Item = &Arc<str>> {
         self.by_agent.keys()
     }
 
-    /// The ids of all frameworks that have one of the tasks.
+    /// The ids of all frameworks that own any of these tasks.
     pub fn framework_ids(&self) -> impl Iterator<Item = &Arc<str>> {
         self.by_framework.keys()
     }
@@ -118,7 +118,7 @@ impl Tasks {
         self.by_agent.get(id).copied().unwrap_or_default()
     }
 
-    /// Applications whose tasks failed lately.
+    /// The apps whose tasks failed recently.
     #[must_use]
     pub const fn failures(&self) -> &Failures {
         &self.failures
@@ -142,8 +142,8 @@ impl Tasks {
         )
     }
 
-    /// Adds a task, or replaces the one with the same id. A framework may use the id of an ended
-    /// task again; then only the newer task is kept.
+    /// Adds a task, or replaces the task with the same id. If a framework reuses the id of a
+    /// finished task, only the newer task is kept.
     pub fn put(&mut self, task: Task) {
         let before = self.remove(&task.framework_id, &task.id);
         let was_bad = before.is_some_and(|before| before.state == task.state);

@@ -114,7 +114,8 @@ fn amounts_are_exact() {
     assert_eq!(FrameworkState::Ended.word(), "Ended");
 }
 
-/// Masters store these events, and copy them from each other.
+/// Masters persist these events and copy them from each other, so the format must stay compatible
+/// between releases.
 #[test]
 fn the_schema_only_grows() {
     let mut tracer = tepui_schema::Tracer::json("2026-01-01T00:00:00Z");

@@ -27,7 +27,8 @@ struct Done<'a> {
     page: &'a str,
 }
 
-/// Fields that the form shows for its change, or sets itself.
+/// The fields that the form displays or sets itself. All other submitted fields are passed on as
+/// hidden inputs.
 const SHOWN: &[&str] = &[
     "grace",
     "mark_gone",
@@ -167,7 +168,8 @@ pub fn act(context: &Context<'_>) -> Result<Answer, Refusal> {
     } else {
         let body = crate::answer::Parameters::parse(context.request.body);
         let sent = Sent {
-            // A link cannot confirm: only the form itself can.
+            // Read the confirmation only from the request body, so that following a link can never
+            // apply a change.
             is_confirmed: body.get("confirmed") == "yes",
             expect: body.get("expect").to_string(),
             typed: Some(body.get("typed").trim().to_string()),

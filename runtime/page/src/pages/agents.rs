@@ -36,7 +36,7 @@ impl Page<'_> {
     }
 }
 
-/// All agents that match a filter, and the map.
+/// Shows the agents that match the filter, and the cluster map.
 pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
     let cluster = context.cluster;
     let found = view::agents(cluster, context.asked(), context.request.now);
@@ -61,7 +61,7 @@ pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
     })
 }
 
-/// One agent.
+/// Shows the details of one agent.
 pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
     let id = context.name(0);
     let Some(view) = view::agent(context.cluster, id) else {

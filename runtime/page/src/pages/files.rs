@@ -10,7 +10,7 @@ use crate::view::{self, TaskDetail};
 use askama::Template;
 use askama::filters::Safe;
 
-/// How much of a file one answer contains, unless the reader asks for less.
+/// The number of bytes of a file in one response, unless the client requests fewer.
 const BYTES: u64 = 64 * 1024;
 
 #[derive(Template)]
@@ -22,9 +22,9 @@ struct LogPage<'a> {
     part: &'a Text,
     /// The URL of the previous part.
     earlier: Option<Safe<String>>,
-    /// Whether the output before this part is no longer kept.
+    /// Whether the output before this part has already been deleted.
     is_cut: bool,
-    /// Whether the page shows the file's end, and adds what is written later.
+    /// Whether the page shows the end of the file and appends new output as it is written.
     follows: bool,
 }
 
@@ -43,7 +43,7 @@ struct FilesPage<'a> {
     entries: &'a [Entry],
 }
 
-/// An address of the task's files.
+/// Builds the URL of a file or directory in the task's sandbox.
 pub fn address(task: &TaskDetail, page: &str, path: &str) -> Safe<String> {
     let Safe(task) = h::link::task(&task.row.framework_id, &task.row.task_id);
     Safe(format!("{task}/{page}?path={}", h::link::encoded(path)))
@@ -70,8 +70,8 @@ fn place(context: &Context<'_>) -> Result<(TaskDetail, Place), Refusal> {
     let task = view::task(context.cluster, framework_id, task_id)
         .ok_or_else(|| unknown(framework_id, task_id))?;
     let path = context.parameters.get("path").trim_matches('/').to_string();
-    // The agent checks this too. Checking here keeps the agent's other paths out of reach
-    // regardless.
+    // Reject paths that could leave the sandbox. The agent checks this too, but its other files
+    // must stay out of reach even if that check fails.
     if path.split('/').any(|part| part == "..") || path.contains('\0') {
         return Err(Refusal::Invalid(
             "A path may not leave the sandbox.".to_string(),

@@ -14,7 +14,7 @@ static NOTHING: LazyLock<Cluster> = LazyLock::new(Cluster::default);
 /// The layout data shared by all pages: title, navigation and the state of the masters.
 pub struct Frame<'a> {
     pub title: String,
-    /// The entry of the navigation that the page belongs to.
+    /// The navigation entry to highlight for this page.
     pub section: &'static str,
     pub about: &'a About,
     pub now: Moment,
@@ -29,7 +29,7 @@ pub struct Frame<'a> {
     pub path: Safe<String>,
     /// The URL prefix of scripts and styles.
     pub assets: &'static str,
-    /// Addresses of all masters: each shows the same pages.
+    /// The addresses of all masters. Each of them serves the same web UI.
     pub masters: Vec<&'a str>,
     request: &'a Request<'a>,
 }
@@ -48,7 +48,8 @@ impl<'a> Frame<'a> {
         let below = if below.is_empty() { "/overview" } else { below };
         let query = if request.query.is_empty() { "" } else { "?" };
         let json = format!("/tepui/v1{below}{query}{}", request.query);
-        // The path and query come straight from the browser. Valid ones contain no markup.
+        // The path and query are untrusted input from the browser. A valid URL contains no markup
+        // characters, so filtering them does no harm.
         let plain = |text: String| {
             Safe(
                 text.replace(['<', '>', '"', '\''], "")
@@ -96,7 +97,8 @@ impl<'a> Frame<'a> {
         self
     }
 
-    /// Marks the current entry of the navigation for screen readers and the style.
+    /// Returns the attribute that marks `section` as the current navigation entry, for screen
+    /// readers and the style sheet.
     pub fn current(&self, section: &str) -> Safe<&'static str> {
         Safe(if self.section == section {
             r#" aria-current="page""#
@@ -106,7 +108,7 @@ impl<'a> Frame<'a> {
     }
 }
 
-/// A button that leads to the form of a change.
+/// A button that opens the form for a change.
 pub struct Button {
     pub label: &'static str,
     pub address: Safe<String>,
@@ -237,7 +239,7 @@ impl Listing<'_> {
         }
     }
 
-    /// Whether this is not the first page.
+    /// Whether the list shows a page after the first one.
     pub const fn is_later(&self) -> bool {
         !self.asked.after.is_empty()
     }

@@ -37,7 +37,7 @@ impl Page<'_> {
     }
 }
 
-/// All frameworks that match a filter.
+/// Shows the frameworks that match the filter.
 pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
     let found = view::frameworks(context.cluster, context.asked(), context.request.now);
     listed(
@@ -58,7 +58,7 @@ pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
     )
 }
 
-/// One framework.
+/// Shows the details of one framework.
 pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
     let id = context.name(0);
     let Some(view) = view::framework(context.cluster, id) else {

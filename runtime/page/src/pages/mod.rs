@@ -24,12 +24,12 @@ use askama::Template;
 use askama::filters::Safe;
 use serde::Serialize;
 
-/// A page with one message, which is its title.
+/// A page that shows a single message as its title.
 #[derive(Template)]
 #[template(path = "message.html")]
 pub struct Message<'a> {
     pub frame: Frame<'a>,
-    /// What the reader can do.
+    /// Advice on what the user can do next.
     pub next: &'a str,
     pub home: Safe<String>,
 }

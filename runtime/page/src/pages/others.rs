@@ -20,7 +20,7 @@ struct Offers<'a> {
     list: Listing<'a>,
 }
 
-/// Offers that have not been answered.
+/// Shows the outstanding offers.
 pub fn offers(context: &Context<'_>) -> Result<Answer, Refusal> {
     let found = view::offers(context.cluster, context.asked(), context.request.now);
     listed(context, found, "offers", "held", |status, view, list| {
@@ -114,7 +114,7 @@ struct SearchPage<'a> {
     frame: Frame<'a>,
     view: &'a Search,
     problem: Option<&'a Problem>,
-    /// Which schedulers could not be searched.
+    /// Messages about the schedulers that could not be searched.
     left_out: &'a [String],
 }
 
@@ -192,13 +192,13 @@ pub fn help(context: &Context<'_>) -> Result<Answer, Refusal> {
     })
 }
 
-/// The conditions that need an operator, as data.
+/// Returns the cluster's current problems as JSON.
 pub fn faults(context: &Context<'_>) -> Result<Answer, Refusal> {
     let faults = faults::find(context.cluster, context.request.now);
     Ok(Answer::Done(crate::answer::json(200, &faults)))
 }
 
-/// The stream of changes.
+/// Opens the event stream that notifies clients of changes.
 pub fn events(context: &Context<'_>) -> Result<Answer, Refusal> {
     let after = context.parameters.get("after");
     let after = (!after.is_empty()).then(|| after.to_string());

@@ -56,7 +56,8 @@ pub fn page(context: &Context<'_>) -> Result<Answer, Refusal> {
         survey: &survey,
     };
     if view.masters.leader.is_none() && !context.is_json {
-        // On status 503, a page that is already open keeps its content.
+        // Respond with 503, so that a browser that is already showing the overview keeps its
+        // current content.
         return Ok(html(503, &page()).until_a_master_leads().into());
     }
     context.show(&view, page)

@@ -34,7 +34,7 @@ impl ListPage<'_> {
     }
 }
 
-/// Whether a role has all CPUs that its quota allows.
+/// Whether a role has reached the CPU limit of its quota.
 pub fn is_at_limit(role: &Role) -> bool {
     // Treat the role as at its limit when less than half a CPU is left.
     role.limit
@@ -42,7 +42,7 @@ pub fn is_at_limit(role: &Role) -> bool {
         .is_some_and(|most| role.consumed.cpus as f64 + 500.0 >= most * 1000.0)
 }
 
-/// All roles.
+/// Shows all roles.
 pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
     let view = view::roles(context.cluster);
     let total = context.cluster.totals().total.cpus;
@@ -53,7 +53,7 @@ pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
     })
 }
 
-/// One role.
+/// Shows the details of one role.
 pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
     let name = context.name(0);
     let Some(view) = view::role(context.cluster, name) else {

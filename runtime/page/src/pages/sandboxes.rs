@@ -1,4 +1,4 @@
-//! Lets the server ask the agents for ended tasks of which the leader has no record.
+//! Asks the agents for finished tasks that the leader has no record of.
 
 use crate::answer::{Answer, Context, Given, Need, Refusal, SandboxSearch, json};
 
@@ -20,7 +20,8 @@ pub fn search_first(context: &Context<'_>) -> Option<Answer> {
     })
 }
 
-/// Adds ended tasks with `name` in their ids to the list of tasks, and answers how many.
+/// Searches the agents for finished tasks whose ids contain `name`, adds them to the cluster, and
+/// responds with their number.
 pub fn search(context: &Context<'_>) -> Result<Answer, Refusal> {
     let name = context.parameters.get("name");
     let added = match context.request.given {

@@ -6,7 +6,7 @@ use crate::rights::{Object, Verb};
 use crate::view::{self, List, TaskDetail, TaskRow};
 use askama::Template;
 
-/// States that an operator looks for.
+/// The task states that the list offers as quick filters.
 const CHIPS: [TaskState; 5] = [
     TaskState::Staging,
     TaskState::Killing,
@@ -22,7 +22,7 @@ struct ListPage<'a> {
     view: &'a List<TaskRow>,
     list: Listing<'a>,
     live: u32,
-    /// How many tasks are in the states that an operator looks for.
+    /// The number of tasks in each state that is offered as a quick filter.
     states: Vec<(TaskState, u32)>,
 }
 
@@ -46,7 +46,7 @@ impl Page<'_> {
     }
 }
 
-/// All tasks that match a filter.
+/// Shows the tasks that match the filter.
 pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
     let found = view::tasks(context.cluster, context.asked(), context.request.now);
     let tally = context.cluster.tasks().tally();
@@ -66,7 +66,7 @@ pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
     })
 }
 
-/// One task.
+/// Shows the details of one task.
 pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
     if let Some(search) = super::sandboxes::search_first(context) {
         return Ok(search);
@@ -102,7 +102,7 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
     })
 }
 
-/// The refusal for a task that is not known.
+/// Builds the error for an unknown task.
 pub fn unknown(framework_id: &str, task_id: &str) -> Refusal {
     let text = format!("There is no task {task_id} of {framework_id}.");
     let next = "No reachable agent has its sandbox.".to_string();

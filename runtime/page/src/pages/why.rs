@@ -1,4 +1,5 @@
-//! Questions that the leader's allocator and the planner answer.
+//! The pages that query the leader's allocator (why something is waiting) and the planner (how many
+//! tasks fit).
 
 use super::Frame;
 use crate::answer::{Answer, Context, Given, Need, Refusal};
@@ -31,7 +32,7 @@ fn command(remedy: &Remedy) -> String {
     crate::text::command(&remedy.command)
 }
 
-/// Why something waits, and what would help.
+/// Shows why something is not being scheduled, and what would help.
 pub fn why(context: &Context<'_>) -> Result<Answer, Refusal> {
     let text = |name| context.parameters.get(name).trim().to_string();
     let question = WhyQuestion {
@@ -64,7 +65,7 @@ pub fn why(context: &Context<'_>) -> Result<Answer, Refusal> {
     })
 }
 
-/// What is free, and how many tasks of a shape fit.
+/// Shows the free resources, and how many tasks of a given size fit.
 pub fn capacity(context: &Context<'_>) -> Result<Answer, Refusal> {
     let asked = Shape {
         shape: context.parameters.get("shape").trim().to_string(),

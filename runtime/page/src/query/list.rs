@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// How many rows a page has, unless the reader asks for another number.
+/// The default number of rows per page.
 pub const LIMIT: usize = 100;
 
-/// The most rows of a page.
+/// The maximum number of rows per page.
 pub const LIMIT_MAX: usize = 1000;
 
 /// The filter, sort order and page requested from a list.
@@ -41,7 +41,7 @@ impl<'a> ListRequest<'a> {
 #[derive(Clone, Debug)]
 pub struct ResultPage<R> {
     pub rows: Vec<R>,
-    /// How many rows match on all pages.
+    /// The total number of matching rows, across all pages.
     pub total: usize,
     /// The cursor of the next page.
     pub next: Option<String>,
@@ -101,7 +101,7 @@ fn wrong(text: &str, message: String) -> Problem {
 }
 
 impl Order {
-    /// Reads a field's name, with `-` before it for the largest first.
+    /// Parses a sort order: a field name, prefixed with `-` for descending order.
     fn parse<R: Row>(text: &str) -> Result<Order, Problem> {
         let name = text.trim_start_matches('-');
         let field = R::FIELDS
@@ -121,7 +121,8 @@ impl Order {
         } else {
             keys
         };
-        // Compare lazily: few rows are so alike that their hashes must be computed.
+        // Compare lazily: the hashes are only needed for the few rows that tie on both the sort
+        // field and the name.
         let names = || natural(name(a), name(b));
         keys.then_with(names)
             .then_with(|| number(a).cmp(&number(b)))
@@ -174,7 +175,7 @@ fn name<R: Row>(row: &R) -> &str {
 fn number<R: Row>(row: &R) -> u64 {
     let mut hasher = DefaultHasher::new();
     row.id().hash(&mut hasher);
-    // JSON numbers are exact up to 2^53.
+    // Keep 53 bits, because larger JSON numbers are not exact.
     hasher.finish() >> 11
 }
 

@@ -4,10 +4,10 @@ use crate::time::{DAY, Moment, clock_millis, parse_span};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// The longest filter, in bytes.
+/// The maximum length of a filter, in bytes.
 const BYTES_MAX: usize = 2000;
 
-/// The most terms of a filter.
+/// The maximum number of terms in a filter.
 const TERMS_MAX: usize = 32;
 
 /// A parsed filter.
@@ -48,7 +48,7 @@ pub struct Problem {
     /// The byte range of the invalid term in `filter`.
     pub from: usize,
     pub to: usize,
-    /// What is wrong with the word, and what would be right.
+    /// What is wrong with the term, and how to fix it.
     pub message: String,
 }
 
@@ -62,10 +62,10 @@ impl fmt::Display for Problem {
 impl std::error::Error for Problem {}
 
 impl Query {
-    /// Reads a filter for rows of the kind `R`.
+    /// Parses a filter for rows of type `R`.
     ///
     /// # Errors
-    /// If a term names an unknown field, or its value does not fit the field.
+    /// If a term names an unknown field, or its value is invalid for the field.
     pub fn parse<R: Row>(filter: &str, now: Moment) -> Result<Query, Problem> {
         let problem = |from, to, message| Problem {
             filter: filter.to_string(),
@@ -200,7 +200,7 @@ fn choices(value: &str) -> Vec<String> {
     choices.map(str::to_string).collect()
 }
 
-/// The message about an unknown field, with the known one that is nearest.
+/// Builds the error message for an unknown field, and suggests the most similar valid field.
 pub(super) fn unknown(name: &str, fields: &[Field]) -> String {
     let near = fields
         .iter()
@@ -219,7 +219,7 @@ pub(super) fn unknown(name: &str, fields: &[Field]) -> String {
     }
 }
 
-/// A size such as `512`, `512m` or `2GiB`, in MiB.
+/// Parses a size such as `512`, `512m` or `2GiB`, and returns it in MiB.
 #[must_use]
 pub fn mebibytes(text: &str) -> Option<f64> {
     number(&text.to_ascii_lowercase(), Kind::Size)
@@ -314,7 +314,8 @@ fn holds(value: Value<'_>, test: &dyn Fn(&str) -> bool) -> bool {
     }
 }
 
-/// Tests a number's decimal digits. It does not allocate, because it runs for every task.
+/// Applies `test` to a number formatted in decimal. It does not allocate, because it runs for every
+/// task.
 fn digits(mut number: u16, buffer: &mut [u8; 5], test: &dyn Fn(&str) -> bool) -> bool {
     let mut start = buffer.len();
     while start == buffer.len() || number > 0 {

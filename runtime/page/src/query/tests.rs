@@ -70,7 +70,7 @@ fn terms_match_as_the_help_says() {
         ("\u{c9}T\u{c9}", vec!["\u{e9}t\u{e9}"]),
     ] {
         let found = names(filter);
-        // Only ASCII letters are compared without regard to case.
+        // Matching is case-insensitive only for ASCII letters.
         let expected = if filter == "\u{c9}T\u{c9}" {
             found.clone()
         } else {
@@ -162,7 +162,7 @@ fn lists_are_sorted_and_cut() {
         NOW,
     )
     .unwrap();
-    // What is not a number comes last.
+    // A value that is not a number sorts last.
     let rest: Vec<&str> = rest.rows.iter().map(|thing| thing.0).collect();
     assert_eq!(rest, ["cart.9", "\u{e9}t\u{e9}", "etl"]);
     for wrong in ["x", "[]", "[1,2,3]", "{}"] {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 pub enum Value<'a> {
     Nothing,
     Text(&'a str),
-    /// Several names of one thing. The first is used for sorting.
+    /// Alternative names for the same value. The first is used for sorting.
     Names(&'static [&'static str]),
     Texts(&'a [Arc<str>]),
     /// Labels or attributes: `key=value` in a filter matches a pair.
@@ -17,12 +17,12 @@ pub enum Value<'a> {
     Time(Moment),
 }
 
-/// What the terms of a filter may do with a field.
+/// The type of a field, which determines the filter terms that it supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Text,
     Number,
-    /// A number of MiB.
+    /// A size in MiB.
     Size,
     Time,
 }
@@ -32,7 +32,7 @@ pub enum Kind {
 pub struct Field {
     pub name: &'static str,
     pub kind: Kind,
-    /// Whether words without a field's name are searched here.
+    /// Whether free-text terms, which name no field, are matched against this field.
     pub searched: bool,
     /// An example of a term, for the help page.
     pub example: &'static str,
@@ -63,8 +63,8 @@ impl Field {
 
 /// A row of a list.
 pub trait Row: Copy {
-    /// The fields that filters and orders may name. `since` and `until` compare the first field of
-    /// the kind [`Kind::Time`].
+    /// The fields that can be used in filters and sort orders. `since` and `until` apply to the
+    /// first field of kind [`Kind::Time`].
     const FIELDS: &'static [Field];
 
     /// The contents of one of the fields.

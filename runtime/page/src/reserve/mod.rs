@@ -23,7 +23,7 @@ const NAME_BYTES_MAX: usize = 80;
 /// A cluster with more live tasks is not checked, because its export takes too long.
 const TASKS_MAX: u64 = 250_000;
 
-/// The schedulers of apps that have tasks.
+/// The app schedulers that currently have tasks.
 pub fn schedulers(cluster: &Cluster) -> impl Iterator<Item = &Framework> {
     cluster.frameworks().values().filter(|one| {
         one.api == Some(Api::Marathon)
@@ -50,7 +50,7 @@ struct AppName {
 /// A host or rack whose loss would leave instances unable to be scheduled.
 #[derive(Clone, Debug)]
 struct Loss {
-    /// As `tepui rehearse --lose` takes it: `HOST` or `rack=NAME`.
+    /// The host or rack, as an argument for `tepui rehearse --lose`: `HOST` or `rack=NAME`.
     name: String,
     /// How many instances of each app would not fit.
     apps: Vec<(AppName, usize)>,
@@ -59,7 +59,7 @@ struct Loss {
 /// The result of the latest check.
 #[derive(Clone, Debug, Default)]
 pub struct Reserve {
-    /// Whether the first check has not ended yet.
+    /// Whether the first check is still running.
     is_pending: bool,
     hosts: Vec<Loss>,
     racks: Vec<Loss>,
@@ -67,7 +67,7 @@ pub struct Reserve {
     unchecked_hosts: usize,
     unchecked_racks: usize,
     unchecked_apps: Vec<AppName>,
-    /// Whether the cluster is too large, or has no export.
+    /// Whether the check was skipped, because the cluster is too large or could not be exported.
     is_unchecked: bool,
 }
 
@@ -130,7 +130,7 @@ pub fn notes(cluster: &Cluster) -> Vec<Fault> {
     notes.into_iter().flatten().collect()
 }
 
-/// Builds the note for the worst loss. `thing` is `host` or `rack`.
+/// Builds the note for the host or rack whose loss would be worst. `thing` is `host` or `rack`.
 fn of_losses(id: &str, thing: &str, losses: &[Loss]) -> Option<Fault> {
     let missing = |loss: &Loss| loss.apps.iter().map(|(_, count)| count).sum::<usize>();
     let worst = (losses.iter()).max_by_key(|loss| (missing(loss), Reverse(&loss.name)))?;

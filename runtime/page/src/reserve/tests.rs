@@ -11,7 +11,7 @@ use tepui_core::resources::{Resources, Role, Scalar};
 use tepui_export::Export;
 use tepui_services::{App, KillSelection, Ratio};
 
-/// Hosts with these CPUs, and without racks.
+/// A site with one host for each of these CPU counts, and no racks.
 fn hosts(cpus: &[u32]) -> Site {
     Site::with_racks(&Vec::from_iter(cpus.iter().map(|count| (*count, ""))))
 }
@@ -47,7 +47,7 @@ fn short(site: &Site) -> String {
     short_in(&site.export())
 }
 
-/// A cluster with one scheduler of apps that has a task.
+/// A cluster with one app scheduler, which has one task.
 fn with_reserve(reserve: Reserve) -> Cluster {
     let sample = sample::cluster(Size::One);
     let task = sample.tasks().iter().next().unwrap().clone();
@@ -104,7 +104,7 @@ fn constraints_count_for_each_app_by_itself() {
     assert_eq!(short(&two), "");
     let three = run(two, &unique("/c"), &[0, 1, 2]);
     assert_eq!(short(&three), "h0 h1 h2 rack=r1 rack=r2 rack=r3");
-    // The scheduler uses the other racks if one is missing.
+    // If one rack is lost, the scheduler can place the instances in the other racks.
     let spread = constrained(plain("/a", 1), "rack:GROUP_BY:3");
     assert_eq!(short(&run(site(), &spread, &[0, 1, 2])), "");
 }
@@ -124,7 +124,8 @@ fn apps_that_cannot_move_get_no_note() {
     assert_eq!(short(&run(full(2), &pinned, &[0])), "");
     let site = run(full(2), &with_volume(plain("/db", 1), 10), &[0]);
     assert_eq!(short(&site), "");
-    // They still use capacity.
+    // An app with a volume is not reported itself, but the capacity that it uses is unavailable to
+    // other apps.
     assert_eq!(short(&run(site, &plain("/web", 1), &[1])), "h1");
 }
 
@@ -138,7 +139,8 @@ fn an_upgrade_follows_its_strategy() {
     assert_eq!(of(2, 60), "/web");
     assert_eq!(of(2, 50), "");
     assert_eq!(of(3, 100), "");
-    // The first new instance fits only on h1. If the old one there ends first, h0 stays full.
+    // Only h1 has spare capacity for the first new instance. If the old instance on h1 is then
+    // killed first, h0 stays full and the second new instance does not fit.
     let unique = |kill_selection| {
         let web = App {
             kill_selection,

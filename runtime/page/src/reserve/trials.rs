@@ -66,8 +66,8 @@ impl Reserve {
             };
             match verdict {
                 Some(Verdict::Fits) => {}
-                // Only report blocked updates. Other warnings explain why an app's tasks do not
-                // start.
+                // Do not report an app that is blocked by something other than capacity. Other
+                // warnings already explain why its tasks do not start.
                 Some(Verdict::DoesNotFit(all)) if all[0].cause == Cause::Blocked => {}
                 Some(Verdict::DoesNotFit(_)) => self.upgrades.push(name.into()),
                 Some(Verdict::CannotTell(_)) | None => self.unchecked_apps.push(name.into()),
@@ -81,8 +81,8 @@ fn attribute(agent: &AgentInfo, name: &str) -> Option<String> {
     Some(found.value.to_string())
 }
 
-/// For each name, simulates losing all agents with that name. Returns the losses after which
-/// instances do not fit, and the number without a verdict.
+/// Simulates losing each group of agents that have the same name (a host or a rack). Returns the
+/// losses after which instances do not fit, and the number of groups that could not be checked.
 fn lose_each(
     capacity: &Capacity<'_>,
     export: &Export,

@@ -4,7 +4,7 @@ use crate::model::{Agent, AgentState, Amounts, Cluster, Volume};
 use crate::time::{DAY, HOUR, MINUTE};
 use std::sync::Arc;
 
-/// CPUs, GiB of memory, GiB of disk, GPUs.
+/// The sample machine types: CPUs, GiB of memory, GiB of disk, and GPUs.
 const MACHINES: &[(f64, f64, f64, f64)] = &[
     (16.0, 64.0, 500.0, 0.0),
     (16.0, 64.0, 500.0, 0.0),
@@ -75,7 +75,7 @@ pub fn add(cluster: &mut Cluster, random: &mut Random, count: usize, has_trouble
 }
 
 fn state(number: usize, count: usize) -> AgentState {
-    // Three in the same rack lose their switch.
+    // Three agents in the same rack are unreachable, as if their switch had failed.
     match (number, number * 1000 / count) {
         (12..=14, _) => AgentState::Unreachable,
         (7, _) => AgentState::Draining,

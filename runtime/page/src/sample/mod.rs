@@ -14,7 +14,7 @@ use crate::time::{DAY, HOUR, MINUTE, Moment};
 use random::Random;
 use std::sync::Arc;
 
-/// The time in all made-up clusters: 2026-12-17T14:07:05Z.
+/// The current time in all sample clusters: 2026-12-17T14:07:05Z.
 pub const NOW: Moment = Moment(1_797_516_425_000);
 
 /// Which sample cluster to build.
@@ -24,13 +24,13 @@ pub enum Size {
     Empty,
     /// One agent with one task.
     One,
-    /// 24 agents with 300 tasks, and some trouble.
+    /// 24 agents with 300 tasks, and some problems.
     Small,
-    /// 24 agents with 300 tasks, and no trouble.
+    /// 24 agents with 300 tasks, and no problems.
     Well,
     /// 10,000 agents with 100,000 tasks.
     Full,
-    /// Names that try to break pages.
+    /// A cluster with malicious names, chosen to break the pages.
     Hostile,
 }
 
@@ -45,7 +45,7 @@ impl Size {
     ];
 }
 
-/// A moment before [`NOW`].
+/// The time `millis` milliseconds before [`NOW`].
 fn ago(millis: u64) -> Moment {
     Moment(NOW.0 - millis)
 }

@@ -37,7 +37,7 @@ pub fn add_masters(cluster: &mut Cluster, size: Size) {
             disk_used: Some(0.41),
         });
     }
-    // The masters are upgraded, and the agents are not.
+    // Simulate an upgrade in progress: the masters run a newer release than the agents.
     let release = |version: &str, commit: &str| Release {
         version: version.into(),
         commit: commit.into(),

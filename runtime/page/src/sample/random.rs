@@ -1,4 +1,4 @@
-/// Numbers that look random, and are the same in each run.
+/// A deterministic pseudo-random number generator.
 pub struct Random(pub u64);
 
 impl Random {

@@ -36,7 +36,8 @@ pub fn reply(call: &Call) -> Reply {
     }
 }
 
-/// Answers as agents that have the sandboxes of these schedulers' tasks, and no others.
+/// Simulates a sandbox search. The agents have sandboxes only for the tasks of the sample
+/// schedulers.
 pub fn recall(cluster: &mut Cluster, search: &SandboxSearch) -> usize {
     let mut frameworks = cluster.frameworks().values();
     let of_jobs = frameworks.find(|one| one.api == Some(Api::Chronos));

@@ -7,7 +7,7 @@ use crate::model::{
 use crate::time::{DAY, HOUR, MINUTE, Moment, SECOND};
 use std::sync::Arc;
 
-/// An application: its name, its framework, CPUs and MiB of memory of each task.
+/// A sample app: its name, the index of its framework, and the CPUs and MiB of memory per task.
 struct App(&'static str, usize, f64, f64);
 
 const FRAMEWORKS: &[(&str, &str)] = &[
@@ -41,7 +41,7 @@ impl Describe for Info {
     }
 }
 
-/// Adds frameworks, and tasks on the agents that are there.
+/// Adds frameworks, and places their tasks on the cluster's existing agents.
 pub fn add(cluster: &mut Cluster, random: &mut Random, count: usize, has_trouble: bool) {
     let names = FRAMEWORKS.iter().enumerate().take(count);
     let frameworks: Vec<Arc<str>> = names
@@ -112,7 +112,7 @@ pub fn add(cluster: &mut Cluster, random: &mut Random, count: usize, has_trouble
     measure(cluster, agents);
 }
 
-/// Services have a port.
+/// The ports of a task. Only services have one.
 fn ports(framework: usize, number: usize) -> Arc<[Port]> {
     let port = Port {
         number: 31_000 + (number % 1000) as u16,

@@ -13,13 +13,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// The most instances in the view of an app. Those that need an operator come first.
+/// The maximum number of instances in an app's detail view. Instances with problems are listed
+/// first.
 const INSTANCES_MAX: usize = 100;
 
-/// The most versions in the view of an app.
+/// The maximum number of versions in an app's detail view.
 const LISTED_MAX: usize = 50;
 
-/// The most ports of one instance, and the most containers.
+/// The maximum number of ports, and of containers, listed for one instance.
 const ENDPOINTS_MAX: usize = 8;
 
 /// The maximum number of unresponsive agents listed in a request to the scheduler. Instances on
@@ -63,7 +64,7 @@ pub struct Progress {
     /// Instances whose agent is disconnected or missing. They do not count as ready.
     #[serde(skip_serializing_if = "is_zero")]
     pub unknown: u32,
-    /// The names of the secrets that it uses.
+    /// The names of the secrets that the app uses.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub secrets: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -171,7 +172,7 @@ impl App {
     }
 }
 
-/// Why a valid app probably does not do what its author meant.
+/// A warning that an app is valid but probably does not do what its author intended.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Hint {
     pub app: String,
@@ -247,7 +248,7 @@ impl Instance {
     }
 }
 
-/// The last instance of an app that failed.
+/// The app's most recent instance failure.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Failure {
@@ -270,12 +271,12 @@ pub struct AppDetail {
     pub instance_count: usize,
     pub last_failure: Option<Failure>,
     pub deployment: Option<Deployment>,
-    /// The newest first.
+    /// The app's versions, newest first.
     pub versions: Vec<String>,
     /// The versions of which no instance ever became ready.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub never_served: Vec<String>,
-    /// What each of the first versions has changed. Only on request, with `changes=true`.
+    /// A summary of the changes in each of the newest versions. Only filled in with `changes=true`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<String>,
     /// The newest version that differs from the current one, and is not in `never_served`.
@@ -292,7 +293,7 @@ pub(crate) fn absolute(id: &str) -> String {
     format!("/{}", id.trim_matches('/'))
 }
 
-/// The path of an app or a group below `list`.
+/// The API path of an app or group, with `list` as its prefix.
 pub(super) fn path(list: &str, id: &str) -> String {
     let parts = id.split('/').filter(|part| !part.is_empty());
     parts.fold(format!("/v2/{list}"), |path, part| {
@@ -301,7 +302,7 @@ pub(super) fn path(list: &str, id: &str) -> String {
 }
 
 /// The query parameter that makes the scheduler report instances on unresponsive agents as unknown.
-/// The master does not notify it of these agents until they are unreachable.
+/// It is needed because the master notifies the scheduler only once an agent is marked unreachable.
 fn silent_agents(to: &Connection<'_>) -> String {
     let silent = to.cluster().silent_agents().take(SILENT_AGENTS_MAX);
     let ids: Vec<&str> = silent.map(|agent| &*agent.id).collect();
@@ -341,7 +342,7 @@ pub(crate) fn apps(to: &mut Connection<'_>, wanted: &Wanted<'_>) -> Result<Rows<
     })
 }
 
-/// Reads the answer for one app. `None` if there is no such app.
+/// Parses the scheduler's response for one app. Returns `None` if the app does not exist.
 pub(super) fn found(reply: &Reply) -> Result<Option<Value>, Refusal> {
     if reply.status == 404 {
         return Ok(None);
@@ -356,7 +357,7 @@ pub(super) fn unknown(id: &str) -> Refusal {
     Refusal::NotFound(format!("There is no app {}.", absolute(id)), next)
 }
 
-/// The parts of an app that lists do not have.
+/// The fields that only the response for a single app contains, unlike lists of apps.
 #[derive(Deserialize)]
 struct Own {
     tasks: Vec<Instance>,
@@ -404,7 +405,7 @@ pub(crate) fn app(to: &mut Connection<'_>, id: &str) -> Result<AppDetail, Stop> 
     })
 }
 
-/// The definition in a version, or the current one if `version` is empty.
+/// Fetches the app's definition at `version`, or its current definition if `version` is empty.
 pub(crate) fn definition_at(
     to: &mut Connection<'_>,
     id: &str,

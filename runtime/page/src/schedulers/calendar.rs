@@ -5,13 +5,14 @@ use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// The most jobs in a calendar.
+/// The maximum number of jobs in a calendar.
 const JOBS_MAX: usize = 100;
 
-/// Into how many parts the time is divided for drawing. Runs in the same part share a mark.
+/// The number of time slots into which the calendar is divided for drawing. Runs in the same slot
+/// share one mark.
 pub(crate) const SLOTS: u64 = 336;
 
-/// The jobs that have runs between two moments.
+/// The jobs that have runs in a given period.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Calendar {
@@ -19,7 +20,7 @@ pub struct Calendar {
     pub from: Moment,
     pub to: Moment,
     pub jobs: Vec<CalendarRow>,
-    /// Whether further jobs have runs in this time.
+    /// Whether more jobs have runs in this period than are listed.
     pub more: bool,
 }
 
@@ -29,7 +30,7 @@ pub struct CalendarRow {
     pub name: String,
     /// The scheduled times that are still to come.
     pub due: Vec<Moment>,
-    /// Whether further scheduled times follow the last of `due`.
+    /// Whether the job has more scheduled times than `due` lists.
     pub more: bool,
     /// The active runs.
     pub runs: Vec<Run>,
@@ -37,7 +38,8 @@ pub struct CalendarRow {
 }
 
 impl CalendarRow {
-    /// The times of one kind of mark: `due`, `open`, or an outcome.
+    /// The times at which marks of one kind are drawn. `kind` is `due` for scheduled times, `open`
+    /// for active runs, or the outcome of finished runs.
     fn times(&self, kind: &str) -> Vec<Moment> {
         let results = self.results.iter().filter(|run| run.status == kind);
         match kind {
@@ -47,7 +49,7 @@ impl CalendarRow {
         }
     }
 
-    /// What the marks show, in words.
+    /// A text description of the row's marks.
     #[must_use]
     pub fn summary(&self) -> String {
         let kinds = ["failed", "missed", "skipped", "succeeded", "open"].into_iter();

@@ -17,10 +17,10 @@ use serde_json::Value;
 /// far more once parsed.
 const VALUES_MAX: usize = 500_000;
 
-/// Longer messages of a scheduler are cut, in bytes.
+/// The maximum length of a scheduler's error message, in bytes. Longer ones are truncated.
 const MESSAGE_MAX: usize = 2000;
 
-/// The most further schedulers that a page names.
+/// The maximum number of other schedulers listed on a page.
 const OTHERS_MAX: usize = 10;
 
 /// The REST API that a framework serves at its `webui_url`.
@@ -45,7 +45,7 @@ impl Api {
         }
     }
 
-    /// Also the default name of the framework.
+    /// The API's name, which is also the default name of its framework.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -69,7 +69,7 @@ impl Api {
         }
     }
 
-    /// The command that starts an instance.
+    /// The `tepui` command that starts a scheduler with this API.
     #[must_use]
     pub const fn command(self) -> &'static str {
         match self {
@@ -85,9 +85,10 @@ pub struct Call {
     pub method: &'static str,
     /// The path and the query, encoded.
     pub path: String,
-    /// JSON, or nothing.
+    /// The JSON body, or an empty string.
     pub body: String,
-    /// The sentence for the timeline if the request succeeds. `None` if it changes nothing.
+    /// The event text to add to the timeline if the request succeeds. `None` for a read-only
+    /// request.
     pub done: Option<String>,
 }
 
@@ -109,7 +110,7 @@ impl Call {
 /// Requests to one scheduler.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Calls {
-    /// `host:port`, as the framework chose it.
+    /// The scheduler's `host:port`, as reported by its framework.
     pub address: String,
     pub calls: Vec<Call>,
     /// Whether the page can be rendered without the replies. If so, the server waits only briefly,
@@ -159,7 +160,8 @@ impl Reply {
         serde_json::from_slice(&self.body).map_err(|_| unreadable())
     }
 
-    /// The error in either API's shape, with Marathon's details.
+    /// Extracts the error message from a Marathon or Chronos response, and appends Marathon's
+    /// validation details.
     fn message(&self) -> String {
         let body: Value = self.parse().unwrap_or_default();
         let Some(message) = body["message"].as_str() else {
@@ -170,8 +172,8 @@ impl Reply {
             let errors = detail["errors"].as_array().into_iter().flatten();
             for error in errors.filter_map(Value::as_str).take(5) {
                 let path = start(detail["path"].as_str().unwrap_or_default(), 200);
-                // The error for an invalid id has Marathon's regular expression, and then the rule
-                // in words. Show only the words.
+                // The error for an invalid id quotes Marathon's regular expression, followed by an
+                // explanation. Show only the explanation.
                 let error = error.split_once("$': ").map_or(error, |(_, words)| words);
                 text.push_str(&format!(" {path}: {}", ended(error)));
             }
@@ -191,7 +193,8 @@ pub(super) fn unreadable() -> Refusal {
 pub struct Scheduler {
     pub framework_id: String,
     pub name: String,
-    /// The value of `framework` that selects it. Empty for the default one.
+    /// The value of the `framework` query parameter that selects this scheduler. Empty for the
+    /// default scheduler.
     pub selector: String,
     /// Id and name of the other frameworks with the same API.
     pub others: Vec<(String, String)>,
@@ -210,7 +213,7 @@ impl From<Refusal> for Stop {
     }
 }
 
-/// The exchange of one request with one scheduler.
+/// The calls to one scheduler, and their replies, during one request.
 pub(crate) struct Connection<'a> {
     scheduler: Scheduler,
     framework: &'a Framework,
@@ -221,7 +224,8 @@ pub(crate) struct Connection<'a> {
 }
 
 impl<'a> Connection<'a> {
-    /// `selector` is a framework's id or name, or empty. `None` if there is no such scheduler.
+    /// Selects a scheduler. `selector` is its framework's id or name, or empty for the default
+    /// scheduler. Returns `None` if there is no such scheduler.
     pub fn open(context: &Context<'a>, api: Api, selector: &str) -> Option<Connection<'a>> {
         let mut all: Vec<&Framework> = context
             .cluster
@@ -318,7 +322,7 @@ impl<'a> Connection<'a> {
         Ok(replies.collect::<Result<_, Refusal>>()?)
     }
 
-    /// Reads one path.
+    /// Sends a GET request for `path`, and parses the reply.
     pub fn get<T: DeserializeOwned>(&mut self, path: String) -> Result<T, Stop> {
         let [reply] = self.ask([Call::get(path)])?;
         Ok(reply.read()?)
@@ -326,7 +330,7 @@ impl<'a> Connection<'a> {
 }
 
 impl Framework {
-    /// The `host:port` of its API, if it has named a valid one.
+    /// The `host:port` of the scheduler's API, if its framework has reported a valid address.
     #[must_use]
     pub fn address(&self) -> Option<&str> {
         address(&self.webui_url)

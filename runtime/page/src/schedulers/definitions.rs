@@ -1,17 +1,17 @@
-//! Definitions as their users write them.
+//! Converts the schedulers' responses back to definitions, in the form that users write.
 
 use super::{Api, Call, Connection, Rows, Stop, Wanted, pods};
 use serde_json::{Value, json};
 use tepui_documents::REDUNDANT_APP_KEYS;
 
-/// Settings that responses without `embed=tepui` carry as JSON in a label.
+/// Settings that the scheduler encodes as JSON in a label, unless the request has `embed=tepui`.
 const IN_LABELS: [(&str, &str); 2] = [
     ("rollout", "TEPUI_ROLLOUT"),
     ("autoscale", "TEPUI_AUTOSCALE"),
 ];
 
-/// The definitions of many apps or jobs in one answer, for `tepui rehearse`.
-/// Each item has a `definition`. That of an app also has its `progress`.
+/// Returns the definitions of many apps or jobs in one response, for `tepui rehearse`. Each item
+/// has a `definition`, and items for apps also have a `progress`.
 pub(crate) fn definitions(
     to: &mut Connection<'_>,
     api: Api,
@@ -35,7 +35,8 @@ pub(crate) fn definitions(
     let total = reply.total.unwrap_or(offset.saturating_add(listed.len()));
     let items = listed.into_iter().map(|mut one| match api {
         Api::Marathon => {
-            // A rehearsal starts with the current autoscaled instance count.
+            // Include the progress, because a rehearsal starts from the current instance count of
+            // an autoscaled app.
             let progress = one.get_mut("tepui").map(Value::take);
             json!({ "progress": progress, "definition": definition(one) })
         }
@@ -44,7 +45,7 @@ pub(crate) fn definitions(
     Ok(wanted.rows(to.scheduler(), items.collect(), total))
 }
 
-/// Moves the settings that can also be labels to their own keys.
+/// Moves settings that are encoded in labels to their own top-level keys.
 pub(super) fn lift_labels(app: &mut Value) {
     for (key, label) in IN_LABELS {
         let text = app["labels"][label].as_str();
@@ -83,7 +84,8 @@ pub(super) fn definition(mut app: Value) -> Value {
     }
     if let Some(keys) = app.as_object_mut() {
         keys.retain(|key, value| match key.as_str() {
-            // An app without this key would get one port.
+            // Keep this key even if it is empty, unless the app has port mappings. Without it, the
+            // app would get one port by default.
             "portDefinitions" => !has_mappings,
             key => !REDUNDANT_APP_KEYS.contains(&key) && !super::editor::is_empty(value),
         });

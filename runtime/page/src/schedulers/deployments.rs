@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) const DEPLOYMENTS: &str = "/v2/deployments?embed=tepui";
 
-/// The most deployments, and the most apps of one deployment.
+/// The maximum number of deployments listed, and of apps listed per deployment.
 const LISTED_MAX: usize = 50;
 
-/// Marathon's actions in words.
+/// Marathon's action names, each with the word that is displayed for it.
 const ACTIONS: [(&str, &str); 4] = [
     ("StartApplication", "creating"),
     ("RestartApplication", "replacing the instances of"),
@@ -18,7 +18,7 @@ const ACTIONS: [(&str, &str); 4] = [
     ("StopApplication", "removing"),
 ];
 
-/// A change of apps that is under way.
+/// A deployment in progress.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Deployment {
@@ -142,7 +142,7 @@ impl Deployment {
     /// Truncates the lists that the scheduler sent, and fills in `purpose`.
     pub(super) fn shown(mut self) -> Deployment {
         self.purpose = purpose(&self.steps);
-        // Marathon registers new apps in a step of its own, which takes no time.
+        // Marathon creates new apps in a separate step, which completes immediately.
         let is_start = |one: &Action| one.action == ACTIONS[0].0;
         for (index, step) in self.steps.iter().enumerate().rev() {
             if self.step_count > 1 && step.actions.iter().all(is_start) {
@@ -177,7 +177,7 @@ fn purpose(steps: &[Actions]) -> String {
     }
 }
 
-/// The deployments under way; only the one with this id if it is not empty.
+/// Returns the deployments in progress. If `id` is not empty, returns only that deployment.
 pub(crate) fn deployments(to: &mut Connection<'_>, id: &str) -> Result<Rows<Deployment>, Stop> {
     let mut all: Vec<Deployment> = to.get(DEPLOYMENTS.to_string())?;
     all.retain(|one| id.is_empty() || one.id == id);

@@ -4,10 +4,11 @@ use crate::query::start;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// Maps such as `env`, whose keys have no defaults, so that a missing key is a difference.
+/// Settings that are maps, such as `env`. Their keys have no defaults, so a missing key counts as a
+/// difference.
 pub(super) const COMPLETE: [&str; 4] = ["env", "environment", "labels", "secrets"];
 
-/// One setting with both of its values. An absent value is null.
+/// A setting with its old and new value. An absent value is null.
 pub(super) struct Difference<'a> {
     /// Such as `container.portMappings[0].containerPort`.
     pub path: String,
@@ -16,7 +17,7 @@ pub(super) struct Difference<'a> {
 }
 
 impl Difference<'_> {
-    /// As in `image shop:v2 to shop:v3`, if the setting is the name of the image.
+    /// If the setting is the image name, describes the change, as in `image shop:v2 to shop:v3`.
     pub fn of_image(&self) -> Option<String> {
         let is_image = ["container.docker.image", "container.image"].contains(&&*self.path);
         let is_image = is_image || self.path.ends_with("].image.id");
@@ -27,7 +28,7 @@ impl Difference<'_> {
 
     pub fn may_be_secret(&self) -> bool {
         let has = |part| self.path.contains(part);
-        // The containers of a pod have variables.
+        // A pod's `containers` are included because they contain environment variables.
         self.path.starts_with("env")
             || self.path == "containers"
             || has(".parameters")

@@ -4,11 +4,11 @@ use super::{Call, Connection, Job, Scheduler, Stop};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The most jobs and links in a graph. More cannot be read on a page.
+/// The maximum number of jobs and links in a graph. A larger graph would be unreadable.
 const NODES_MAX: usize = 200;
 const LINKS_MAX: usize = 1000;
 
-/// The most lines that are read of the scheduler's answer.
+/// The maximum number of lines read from the scheduler's response.
 const LINES_MAX: usize = 500_000;
 
 /// The jobs that have a parent or a child.
@@ -33,7 +33,7 @@ pub struct Node {
     pub row: usize,
 }
 
-/// All jobs, or only those that are connected to `job` if that is not empty.
+/// Fetches the graph of all jobs or, if `job` is not empty, of the jobs connected to it.
 pub(crate) fn graph(to: &mut Connection<'_>, job: &str) -> Result<Graph, Stop> {
     let [reply] = to.ask([Call::get("/scheduler/graph/csv?tepui=true".to_string())])?;
     reply.check()?;
@@ -105,7 +105,7 @@ impl Graph {
         graph
     }
 
-    /// Places the nodes from `start` on below all earlier ones.
+    /// Lays out the nodes from index `start` onwards, below all earlier nodes.
     fn arrange(&mut self, start: usize, links: &[(usize, usize)]) {
         let earlier = &self.nodes[..start];
         let count = self.nodes.len() - start;
@@ -135,7 +135,8 @@ impl Graph {
     }
 }
 
-/// At most `most` jobs connected to `first`, the nearest first; and whether there are more.
+/// Returns at most `most` jobs that are connected to `first`, nearest first, and whether there are
+/// more.
 fn family<'a>(
     first: &'a str,
     neighbours: &BTreeMap<&'a str, Vec<&'a str>>,

@@ -9,10 +9,10 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use tepui_documents::JOB_STATUS_KEYS;
 
-/// The most runs, next runs, parents and children in the view of a job.
+/// The maximum number of runs, upcoming runs, parents and children in a job's detail view.
 const LISTED_MAX: usize = 50;
 
-/// The most attempts of one run. The last ones are kept.
+/// The maximum number of attempts listed for one run. The latest attempts are kept.
 const ATTEMPTS_MAX: usize = 5;
 
 /// A job in a list.
@@ -23,7 +23,7 @@ pub struct Job {
     pub description: String,
     /// Its last result: `fresh`, `success` or `failure`.
     pub status: String,
-    /// `idle`, `queued`, or as in `2 running`.
+    /// The job's activity: `idle`, `queued`, or a count such as `2 running`.
     pub state: String,
     pub disabled: bool,
     pub schedule: String,
@@ -32,14 +32,14 @@ pub struct Job {
     pub parents: Vec<String>,
     /// Which results of its parents start it: `success`, `failure` or `any`.
     pub on: String,
-    /// With the offset of the job's zone: see [`instant`].
+    /// The time of the next run, with the UTC offset of the job's time zone. [`instant`] parses it.
     #[serde(alias = "nextRun")]
     pub next_run: Option<String>,
     #[serde(alias = "lastRun")]
     pub last_run: Option<Run>,
     pub waiting: Vec<Waiting>,
     pub totals: Totals,
-    /// The names of the secrets that it uses.
+    /// The names of the secrets that the job uses.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub secrets: Vec<String>,
 }
@@ -92,7 +92,7 @@ impl Job {
         }
     }
 
-    /// The words before the names of its parents.
+    /// The text that precedes the names of the job's parents when its trigger is described.
     #[must_use]
     pub fn after(&self) -> &'static str {
         match self.on.as_str() {
@@ -123,8 +123,8 @@ impl Job {
     }
 }
 
-/// Describes an ISO 8601 schedule, without its start, which is just the next run. A cron expression
-/// is returned unchanged.
+/// Describes an ISO 8601 schedule in words. The start time is omitted, because Chronos sets it to
+/// the time of the next run. A cron expression is returned unchanged.
 fn in_words(schedule: &str) -> String {
     let parts: Vec<&str> = schedule.split('/').collect();
     let (Some(count), Some(period)) = (parts[0].strip_prefix('R'), parts.get(2)) else {
@@ -159,13 +159,13 @@ fn in_words(schedule: &str) -> String {
 pub struct Run {
     pub id: Value,
     pub due: Moment,
-    /// `schedule`, `catchUp`, `parents` or `manual`.
+    /// What started the run: `schedule`, `catchUp`, `parents` or `manual`.
     pub cause: String,
     /// The phase of an active run, such as `queued`, or the outcome of a finished one, such as
     /// `failed`.
     #[serde(alias = "phase", alias = "outcome")]
     pub status: String,
-    /// Why it was missed or skipped.
+    /// Why the run was missed or skipped.
     pub why: Option<String>,
     /// How many scheduled times in a row were missed or skipped.
     pub count: u64,
@@ -303,7 +303,7 @@ pub(crate) fn jobs(to: &mut Connection<'_>, wanted: &Wanted<'_>) -> Result<Rows<
     })
 }
 
-/// `None` if there is no such job.
+/// Fetches a job's details. Returns `None` if there is no such job.
 fn find(to: &mut Connection<'_>, name: &str) -> Result<Option<JobDetail>, Stop> {
     let [reply] = to.ask([status_of(name)])?;
     found(to, reply)
@@ -337,7 +337,8 @@ pub(super) fn found(to: &Connection<'_>, reply: &super::Reply) -> Result<Option<
         .definition
         .as_object_mut()
         .ok_or_else(super::connection::unreadable)?;
-    // Programs read `runAsUser`, which is empty if the agent chooses the user.
+    // Keep `runAsUser` even if it is empty, because API clients read it. It is empty if the agent
+    // chooses the user.
     let is_shown = |key: &str, value: &_| key == "runAsUser" || !super::editor::is_empty(value);
     keys.retain(|key, value| !JOB_STATUS_KEYS.contains(&&**key) && is_shown(key, value));
     Ok(Some(job))

@@ -1,9 +1,9 @@
 //! Apps and jobs, read and changed through the REST APIs of `tepui service` and `tepui cron`.
 //!
-//! The master does not interpret their stored state. Any process that reaches it can join as such a
-//! scheduler, so their answers are untrusted: they are read into the types of this module, and
-//! every list is bounded. Fields have an alias where the scheduler spells them differently than
-//! `/tepui/v1`.
+//! The master does not interpret the schedulers' stored state. Any process that can reach the
+//! master can register as such a scheduler, so responses are untrusted: they are parsed into the
+//! types of this module, and every list is bounded. A field has an alias if the scheduler's name
+//! for it differs from its name in `/tepui/v1`.
 
 mod apps;
 mod calendar;
@@ -53,10 +53,10 @@ pub(crate) use versions::describe_versions;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// How many rows a page has, unless the caller asks for another number.
+/// The default number of rows per page.
 const ROWS: usize = 100;
 
-/// The most rows of one page.
+/// The maximum number of rows per page.
 const ROWS_MAX: usize = 1000;
 
 /// One page of a scheduler's list.
@@ -64,7 +64,7 @@ const ROWS_MAX: usize = 1000;
 pub struct Rows<T> {
     pub scheduler: Scheduler,
     pub items: Vec<T>,
-    /// How many match the filter on all pages.
+    /// The total number of rows that match the filter, across all pages.
     pub total: usize,
     /// The `offset` of the next page.
     pub next: Option<usize>,
@@ -81,7 +81,7 @@ pub struct Rows<T> {
 }
 
 impl<T> Rows<T> {
-    /// How many have this status; all of them if it is empty.
+    /// The number of items with this status, or of all items if `status` is empty.
     #[must_use]
     pub fn count(&self, status: &str) -> u64 {
         let counts = self
@@ -95,11 +95,11 @@ impl<T> Rows<T> {
 /// Which rows of a list the caller asks for.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Wanted<'a> {
-    /// A part of the name.
+    /// A substring of the name.
     pub name: &'a str,
-    /// Several are separated by commas.
+    /// The statuses to list, separated by commas.
     pub status: &'a str,
-    /// A selector of labels, as in `team==shop`. Only apps have labels.
+    /// A label selector, such as `team==shop`. Only apps have labels.
     pub label: &'a str,
     pub offset: usize,
     pub limit: usize,

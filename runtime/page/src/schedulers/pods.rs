@@ -1,4 +1,5 @@
-//! Pods. With `embed=tepui`, the scheduler reports one as an app, with another definition.
+//! Pods. With `embed=tepui`, the scheduler reports a pod in the same format as an app, except for
+//! its definition.
 
 use super::Call;
 use super::apps::path;
@@ -7,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tepui_documents::Kind;
 
-/// One container of a pod's instance. Its output and its files belong to its own task.
+/// One container of a pod instance. Each container is a separate task, with its own output and
+/// files.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Container {

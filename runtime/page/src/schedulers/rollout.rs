@@ -80,7 +80,7 @@ pub struct FailedDeployment {
     /// The deployment that rolls this one back, or that superseded it.
     #[serde(alias = "successorId")]
     pub successor_id: Option<String>,
-    /// Whether the app was not changed since.
+    /// Whether the app has not been changed since this deployment.
     #[serde(alias = "isCurrent")]
     pub is_current: bool,
     /// A warning that stays set until the secret that caused the failure is corrected.
@@ -100,7 +100,7 @@ impl FailedDeployment {
         (self.is_current && self.is_failure()) || self.secret_warning.is_some()
     }
 
-    /// Whether this app has made the deployment fail.
+    /// Whether this app caused the deployment to fail.
     #[must_use]
     pub fn is_caused_by(&self, app: &str) -> bool {
         let reason = self.reason.as_deref().unwrap_or_default();
@@ -140,7 +140,7 @@ impl FailedDeployment {
 pub struct Autoscale {
     pub instances: u32,
     pub sleeping: bool,
-    /// The measured use, as a share of the app's `cpus`.
+    /// The measured CPU usage, as a fraction of the app's `cpus`.
     pub cpu: Option<f64>,
     /// The request rate of all instances together.
     #[serde(alias = "requestsPerSecond")]

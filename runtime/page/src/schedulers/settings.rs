@@ -3,7 +3,7 @@
 use super::{AppDetail, JobDetail};
 use serde_json::Value;
 
-/// The most items of one setting.
+/// The maximum number of items shown for one setting.
 const ITEMS_MAX: usize = 10;
 
 /// A label and a non-empty value.
@@ -126,7 +126,7 @@ impl AppDetail {
 }
 
 impl JobDetail {
-    /// The settings that it has, without those of its schedule.
+    /// Summarizes the job's settings, except for its schedule.
     #[must_use]
     pub fn settings(&self) -> Vec<Setting> {
         let job = &self.definition;

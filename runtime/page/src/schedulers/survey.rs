@@ -27,26 +27,27 @@ pub const TROUBLED_JOBS: &str = "failure,missed";
 /// The maximum number of such apps or jobs that are read.
 pub const TROUBLED_MAX: usize = 50;
 
-/// At most this many apps, and as many jobs, are named one by one.
+/// The maximum number of apps, and of jobs, that are reported individually.
 const LISTED: usize = 5;
 
-/// The most of a scheduler's reason in a fault.
+/// The maximum length of a scheduler's reason in a fault's text, in bytes.
 const REASON_BYTES_MAX: usize = 220;
 
-/// The longest text of a fault about data, in bytes.
+/// The maximum length of the text of a fault about an app's data, in bytes.
 const DATA_TEXT_BYTES_MAX: usize = 1_000;
 
 /// A deployment that takes longer than this is reported.
 const DEPLOYING_MAX: u64 = 2 * MINUTE;
 
-/// Lists of the default schedulers. A list is absent if the caller cannot have it.
+/// The apps and jobs of the default schedulers. A list is `None` if it is unavailable or the caller
+/// may not see it.
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
     pub apps: Option<Rows<App>>,
     pub volume_alerts: Vec<VolumeAlert>,
     pub data_warnings: Vec<DataWarning>,
     pub jobs: Option<Rows<Job>>,
-    /// Why a scheduler that is connected has given no list.
+    /// For each connected scheduler that returned no list, the reason.
     pub problems: Vec<String>,
 }
 
@@ -62,7 +63,7 @@ impl Survey {
         Survey::read(context, &wanted(TROUBLED_APPS), &wanted(TROUBLED_JOBS))
     }
 
-    /// The first apps and jobs whose names have this part.
+    /// Fetches the first few apps and jobs whose names contain `name`.
     pub fn named(context: &Context<'_>, name: &str) -> Result<Survey, Calls> {
         let wanted = Wanted {
             name,
@@ -119,7 +120,7 @@ impl Survey {
         Ok(None)
     }
 
-    /// Adds what needs an operator to an overview.
+    /// Adds the problems of apps and jobs to the overview.
     pub fn report(&self, view: &mut Overview, now: Moment) {
         if let Some(rows) = &self.apps {
             rows.report_data(&self.data_warnings, view);
@@ -140,8 +141,8 @@ impl Rows<App> {
             Fault::warning(id, text, &["apps"]).about(Api::Marathon, &self.scheduler.name, app)
         };
         if let Some(failing) = &self.failing {
-            // The master still counts the failures of an app that was rolled back, fixed or
-            // removed.
+            // Drop stale faults: the master keeps counting an app's recent failures after the app
+            // was rolled back, fixed or removed.
             let is_over = |fault: &Fault| {
                 let app = fault.command.get(1).map_or("", String::as_str);
                 fault.page == warning(APP_FAILS, "", app).page
@@ -221,7 +222,8 @@ impl Rows<App> {
             .extend(listed(hints.collect(), 0, APP_HINT, "apps", "with a hint"));
     }
 
-    /// Adds the faults for the warnings about data that came with this list to an overview.
+    /// Adds a fault to the overview for each data warning that the scheduler returned with this
+    /// list.
     pub fn report_data(&self, warnings: &[DataWarning], view: &mut Overview) {
         for (id, severity, which) in [
             (DATA_UNAVAILABLE, Severity::Critical, "waiting for data"),
@@ -251,7 +253,8 @@ impl Rows<App> {
         }
     }
 
-    /// Adds the faults for the alerts that came with this list to an overview.
+    /// Adds a fault to the overview for each volume alert that the scheduler returned with this
+    /// list.
     pub fn report_volumes(&self, alerts: &[VolumeAlert], view: &mut Overview) {
         for (id, severity, which) in [
             (VOLUME_MISSING, Severity::Critical, "with a missing volume"),
@@ -272,7 +275,7 @@ impl Rows<App> {
                 view.faults.push(Fault { severity, ..fault });
             }
         }
-        // The worst come first.
+        // Sort the most severe faults first.
         view.faults.sort_by_key(|fault| fault.severity);
     }
 }

@@ -6,10 +6,10 @@ use super::differences::{below, different_keys};
 use super::{AppDetail, Connection, Stop, pods};
 use serde_json::Value;
 
-/// How many of the newest versions are read. Each costs a request.
+/// The number of newest versions that are fetched. Each needs a separate request.
 const READ_MAX: usize = 8;
 
-/// The most settings that are named for one version.
+/// The maximum number of changed settings listed for one version.
 const NAMED: usize = 5;
 
 /// Fills in [`AppDetail::changes`].

@@ -5,13 +5,13 @@ use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// The most volumes on one page.
+/// The maximum number of volumes on one page.
 const LISTED_MAX: usize = 100;
 
-/// The most alerts that are read.
+/// The maximum number of alerts read from a response.
 const ALERTS_MAX: usize = 1_000;
 
-/// The ids of the faults that alerts become.
+/// The ids of the faults that are created from volume alerts.
 pub const VOLUME_MISSING: &str = "volume_missing";
 pub const VOLUME_FULL: &str = "volume_full";
 pub const DATA_UNAVAILABLE: &str = "data_unavailable";
@@ -23,8 +23,8 @@ pub const DATA_CONFLICT: &str = "data_conflict";
 pub(crate) struct Volumes {
     /// How long the volumes of a destroyed app are kept.
     pub keep_seconds: f64,
-    /// Whether kept volumes are deleted early when an app needs their space. `None` for a scheduler
-    /// of 0.2.0, which always does so.
+    /// Whether the retained volumes of destroyed apps are deleted early when an app needs their
+    /// space. `None` for a scheduler of release 0.2.0, which always deletes them early.
     pub reclaims_early: Option<bool>,
     pub volumes: Vec<Volume>,
 }
@@ -56,10 +56,10 @@ pub struct VolumePath {
     pub container_path: String,
     #[serde(alias = "sizeMiB")]
     pub size_mib: f64,
-    /// `None` unless its agent has measured it.
+    /// The space used, in MiB. `None` until the agent has measured it.
     #[serde(alias = "usedMiB")]
     pub used_mib: Option<f64>,
-    /// What is wrong with its directory, if its data is missing.
+    /// Why the directory's data is missing, if it is.
     pub missing: Option<String>,
 }
 
@@ -79,22 +79,23 @@ impl VolumePath {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct VolumeAlert {
     pub app: String,
-    /// Whether its data is missing. Otherwise it is nearly full.
+    /// Whether the volume's data is missing. If false, the alert means that the volume is nearly
+    /// full.
     pub missing: bool,
     pub text: String,
 }
 
-/// Something about an app's data that an operator must decide or repair.
+/// A problem with an app's data that needs a decision or a repair by an operator.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct DataWarning {
     pub app: String,
-    /// Whether an instance is down because of it.
+    /// Whether the problem prevents an instance from running.
     pub critical: bool,
     pub since: Moment,
     pub text: String,
 }
 
-/// A list of apps, with the alerts that the scheduler adds to a list by status.
+/// A list of apps, with the alerts that the scheduler includes when the list is filtered by status.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct AppsWithAlerts {
     #[serde(flatten)]
@@ -175,7 +176,8 @@ impl Volumes {
         self.volumes
     }
 
-    /// The kept volumes of apps whose ids contain `part`, most recently destroyed first.
+    /// The retained volumes of destroyed apps whose ids contain `part`, most recently destroyed
+    /// first.
     pub fn removals(mut self, part: &str) -> Vec<Removal> {
         let key = |one: &Volume| (std::cmp::Reverse(one.kept_since), one.app.clone());
         (self.volumes).retain(|one| one.state == "kept" && one.app.contains(part));

@@ -16,7 +16,7 @@ pub struct AgentRow {
     pub state: AgentState,
     pub since: Moment,
     pub total: Amounts,
-    /// Given to tasks and executors.
+    /// The resources allocated to tasks and executors.
     pub given: Amounts,
     pub offered: Amounts,
     pub free: Amounts,
@@ -25,9 +25,9 @@ pub struct AgentRow {
     pub attributes: Pairs,
     pub region: Arc<str>,
     pub zone: Arc<str>,
-    /// Tasks that may still run there.
+    /// The number of tasks that may still be running on the agent.
     pub tasks: u32,
-    /// `None` until the agent has answered the leader's request for it.
+    /// The agent's release. `None` until the leader has queried it and the agent has responded.
     pub release: Option<Release>,
 }
 
@@ -49,7 +49,7 @@ pub struct AgentDetail {
     pub drain_ends_at: Option<Moment>,
     /// When the agent's machine is planned to go down.
     pub maintenance_at: Option<Moment>,
-    /// The first of its live tasks.
+    /// The first few of the agent's live tasks.
     pub newest_tasks: Vec<TaskRow>,
     /// The newest events about it, newest first.
     pub events: Vec<Event>,
@@ -128,10 +128,10 @@ impl AgentRow {
     }
 }
 
-/// Agents, by host unless another order is asked for.
+/// Lists agents, sorted by host by default.
 ///
 /// # Errors
-/// If the filter or the order is not understood.
+/// If the filter or the sort order is invalid.
 pub fn agents(
     cluster: &Cluster,
     asked: ListRequest<'_>,

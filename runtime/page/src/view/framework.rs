@@ -21,14 +21,14 @@ pub struct FrameworkRow {
     pub roles: Arc<[Arc<str>]>,
     /// The roles in which it suppressed offers.
     pub suppressed: Arc<[Arc<str>]>,
-    /// Tasks that may still run.
+    /// The number of its tasks that may still be running.
     pub tasks: u32,
-    /// Given to its tasks.
+    /// The resources allocated to its tasks.
     pub used: Amounts,
     /// Its largest share of any resource of the cluster, from 0 to 1.
     pub share: f64,
     pub last_offered_at: Option<Moment>,
-    /// Offers that it has not answered.
+    /// The number of its outstanding offers.
     pub offers_held: usize,
 }
 
@@ -118,10 +118,10 @@ impl FrameworkRow {
     }
 }
 
-/// Frameworks, by name unless another order is asked for.
+/// Lists frameworks, sorted by name by default.
 ///
 /// # Errors
-/// If the filter or the order is not understood.
+/// If the filter or the sort order is invalid.
 pub fn frameworks(
     cluster: &Cluster,
     asked: ListRequest<'_>,

@@ -21,10 +21,11 @@ pub struct Map {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Group {
     pub name: String,
-    /// One letter for each agent, by host: `0` to `9` for the used tenths of an agent in use, and
-    /// `u` unreachable, `m` missing, `d` disconnected, `r` draining, `a` set aside.
+    /// One character per agent, sorted by host. For an active agent, a digit from `0` to `9` shows
+    /// how full it is, in tenths. Otherwise a letter shows its state: `u` unreachable, `m` missing,
+    /// `d` disconnected, `r` draining, `a` otherwise out of service.
     pub cells: String,
-    /// The agents' ids, if the cluster is small.
+    /// The group's agents. Only filled in if the cluster is small.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub agents: Vec<AgentRow>,
 }
@@ -109,7 +110,7 @@ fn chosen<'a>(cluster: &Cluster, choices: &[String], asked: &'a str) -> &'a str 
     }
 }
 
-/// The map with all cells.
+/// Builds the complete map, with a cell for every agent.
 #[must_use]
 pub fn map(cluster: &Cluster, asked: &str) -> Map {
     let choices = choices(cluster);
@@ -154,7 +155,7 @@ pub fn map_in_page(cluster: &Cluster, asked: &str) -> Map {
     }
 }
 
-/// The agent at a place of the map: the position in the cells of a group.
+/// Returns the agent shown by the cell at `index` in one group of the map.
 #[must_use]
 pub fn agent_at(cluster: &Cluster, by: &str, group: &str, index: usize) -> Option<AgentRow> {
     let groups = groups(cluster, by);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Masters {
     pub items: Vec<MasterRow>,
-    /// How many must answer before a change is durable.
+    /// How many masters must acknowledge a change before it is durable.
     pub quorum: u32,
     /// How many more masters can fail without losing quorum.
     pub may_fail: usize,
@@ -71,9 +71,9 @@ impl Masters {
 pub struct MasterRow {
     #[serde(flatten)]
     pub master: Master,
-    /// How many positions of the log it has not read.
+    /// How many log positions this master lags behind.
     pub behind: u64,
-    /// `None` until the master has answered the leader's request for it.
+    /// The master's release. `None` until the leader has queried it and the master has responded.
     pub release: Option<Release>,
 }
 

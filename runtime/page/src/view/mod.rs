@@ -1,7 +1,8 @@
-//! What each page shows, as data. The JSON API sends the same, and the command line reads it.
+//! The data that each page shows. The JSON API returns the same data, and the command line reads
+//! it.
 //!
-//! Fields are only ever added. Times are in UTC, amounts in CPUs and MiB, states and ids have
-//! Mesos' names.
+//! Fields may be added, but never removed or changed. Times are in UTC, amounts are in CPUs and
+//! MiB, and states and ids use Mesos' names.
 
 mod agent;
 mod framework;
@@ -40,7 +41,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct List<T> {
     pub items: Vec<T>,
-    /// How many match the filter on all pages.
+    /// The total number of items that match the filter, across all pages.
     pub total: usize,
     /// The value of `after` for the next page.
     pub next: Option<String>,

@@ -54,10 +54,10 @@ impl Row for OfferEntry<'_> {
     }
 }
 
-/// Offers that have not been answered, oldest first unless another order is asked for.
+/// Lists outstanding offers, oldest first by default.
 ///
 /// # Errors
-/// If the filter or the order is not understood.
+/// If the filter or the sort order is invalid.
 pub fn offers(
     cluster: &Cluster,
     asked: ListRequest<'_>,

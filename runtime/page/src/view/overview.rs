@@ -14,7 +14,7 @@ pub struct Overview {
     pub cluster: Arc<str>,
     pub version: Arc<str>,
     pub masters: MastersSummary,
-    /// What needs an operator, worst first.
+    /// The problems that need an operator, most severe first.
     pub faults: Vec<Fault>,
     /// What an operator should know, although nothing is broken.
     #[serde(default)]
@@ -27,7 +27,7 @@ pub struct Overview {
     /// Frameworks that have not ended.
     pub frameworks: usize,
     pub offers: usize,
-    /// Newest first.
+    /// The latest events, newest first.
     pub latest: Vec<Event>,
     pub at: Arc<str>,
 }
@@ -36,19 +36,19 @@ pub struct Overview {
 pub struct MastersSummary {
     /// The id of the master that leads.
     pub leader: Option<Arc<str>>,
-    /// Since when it leads, or since when none leads.
+    /// When the leader was elected or, if there is no leader, when the cluster lost it.
     pub since: Moment,
     pub voting: usize,
     /// How many of the voting masters answer.
     pub answering: usize,
 }
 
-/// Where the cluster's resources are.
+/// A breakdown of the cluster's resources by how they are used.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Resources {
     pub total: Amounts,
     pub used: Amounts,
-    /// Offered to frameworks, which have not answered.
+    /// In outstanding offers to frameworks.
     pub offered: Amounts,
     /// Free, and can be offered.
     pub idle: Amounts,

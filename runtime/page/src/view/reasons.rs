@@ -1,4 +1,4 @@
-/// What Mesos' reasons mean, in a few words.
+/// A short explanation for each of Mesos' task status reasons.
 const REASONS: &[(&str, &str)] = &[
     ("COMMAND_EXECUTOR_FAILED", "the command failed"),
     (
@@ -54,8 +54,8 @@ const REASONS: &[(&str, &str)] = &[
     ("TASK_UNKNOWN", "no master or agent has a record of it"),
 ];
 
-/// A reason with Mesos' name, such as `REASON_CONTAINER_LIMITATION_MEMORY`, in a few words. `None`
-/// if it is not one of Mesos' reasons.
+/// Returns a short explanation of a Mesos reason such as `REASON_CONTAINER_LIMITATION_MEMORY`, or
+/// `None` if the reason is unknown.
 #[must_use]
 pub fn explain(reason: &str) -> Option<&'static str> {
     let name = reason.strip_prefix("REASON_").unwrap_or(reason);

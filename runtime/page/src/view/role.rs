@@ -10,7 +10,7 @@ pub struct RoleRow {
     pub role: Role,
     /// Its largest share of any resource of the cluster, from 0 to 1.
     pub share: f64,
-    /// How many roles are above it.
+    /// The number of ancestors that the role has.
     pub depth: usize,
 }
 
@@ -22,7 +22,7 @@ pub struct RoleDetail {
     pub frameworks_there: Vec<FrameworkRow>,
     /// Roles below this one.
     pub children: Vec<RoleRow>,
-    /// All that the cluster has, to compare with.
+    /// The cluster's total resources, for comparison.
     pub total: Amounts,
     pub at: Arc<str>,
 }
@@ -36,14 +36,14 @@ impl RoleRow {
         }
     }
 
-    /// The role's name without those above it.
+    /// The last segment of the role's name, without the names of its ancestors.
     #[must_use]
     pub fn last_name(&self) -> &str {
         self.role.name.rsplit('/').next().unwrap_or_default()
     }
 }
 
-/// All roles, each followed by those below it.
+/// Lists all roles, each followed by its descendants.
 #[must_use]
 pub fn roles(cluster: &Cluster) -> List<RoleRow> {
     let mut roles: Vec<&Role> = cluster.roles().values().collect();

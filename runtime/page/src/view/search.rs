@@ -10,7 +10,7 @@ use std::sync::Arc;
 /// How many results of each kind are shown.
 const SHOWN: usize = 10;
 
-/// Everything that matches a filter, by kind.
+/// The results of a search, grouped by kind of object.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Search {
     pub q: String,
@@ -19,7 +19,7 @@ pub struct Search {
     pub frameworks: List<FrameworkRow>,
     pub roles: Vec<Arc<str>>,
     pub pages: Vec<PageLink>,
-    /// The first apps and jobs of the default schedulers.
+    /// The first few matching apps and jobs of the default schedulers.
     #[serde(default)]
     pub scheduled: Vec<Scheduled>,
 }
@@ -34,7 +34,7 @@ pub struct Scheduled {
     pub path: String,
 }
 
-/// A page of the web interface, or what an operator can do there.
+/// A link to a web UI page, or to an action that an operator can take there.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PageLink {
     pub title: String,
@@ -98,10 +98,11 @@ impl Search {
     }
 }
 
-/// Searches everything. Kinds of things that lack a field of the filter have no results.
+/// Searches all kinds of objects. If the filter uses a field that one kind lacks, that kind has no
+/// results.
 ///
 /// # Errors
-/// If no kind of thing understands the filter.
+/// If the filter is invalid for every kind of object.
 pub fn search(cluster: &Cluster, q: &str, now: Moment) -> Result<Search, Problem> {
     let asked = ListRequest {
         filter: q,

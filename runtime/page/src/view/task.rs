@@ -46,7 +46,7 @@ pub struct TaskDetail {
     #[serde(flatten)]
     pub row: TaskRow,
     pub executor_id: Arc<str>,
-    /// Where the agent answers, as in `10.0.1.7:5051`.
+    /// The agent's address, such as `10.0.1.7:5051`.
     pub agent_address: Arc<str>,
     /// Whether the agent can be asked for the task's files.
     pub agent_answers: bool,
@@ -145,7 +145,8 @@ impl Row for TaskEntry<'_> {
         let has = |name: &Arc<str>| contains(name, word);
         match field {
             "agent" => {
-                // A task of an unknown agent or framework shows the id instead.
+                // A task whose agent or framework is unknown shows the id in place of the name, so
+                // ids must be searched too.
                 !cluster.agents().values().any(|agent| has(&agent.hostname))
                     && !cluster.tasks().agent_ids().any(has)
             }
@@ -213,7 +214,7 @@ impl TaskRow {
         }
     }
 
-    /// Why the task is in its state, in the words of its executor or of Mesos.
+    /// Why the task is in its current state, as reported by its executor or by Mesos.
     #[must_use]
     pub fn why(&self) -> &str {
         if !self.message.is_empty() {
@@ -233,10 +234,10 @@ fn first_line(text: &Arc<str>) -> Arc<str> {
     }
 }
 
-/// Tasks, running or ended. The latest change comes first unless another order is asked for.
+/// Lists running and finished tasks, most recently changed first by default.
 ///
 /// # Errors
-/// If the filter or the order is not understood.
+/// If the filter or the sort order is invalid.
 pub fn tasks(
     cluster: &Cluster,
     asked: ListRequest<'_>,

@@ -37,10 +37,10 @@ impl Row for EventEntry<'_> {
     }
 }
 
-/// What happened, newest first unless another order is asked for.
+/// Lists events, newest first by default.
 ///
 /// # Errors
-/// If the filter or the order is not understood.
+/// If the filter or the sort order is invalid.
 pub fn timeline(
     cluster: &Cluster,
     asked: ListRequest<'_>,

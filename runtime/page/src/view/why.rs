@@ -1,4 +1,4 @@
-//! Answers of the leader's allocator and of the planner.
+//! The results of queries to the leader's allocator and to the planner.
 
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
@@ -7,38 +7,39 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct WhyQuestion {
-    /// An id or a name.
+    /// The framework's id or name.
     pub framework: String,
     pub role: String,
     /// An application, or a task's id.
     pub app: String,
-    /// As in `cpus=1,mem=2g,ports=80`.
+    /// The resources of a hypothetical task, such as `cpus=1,mem=2g,ports=80`.
     pub shape: String,
 }
 
-/// Why something waits.
+/// An explanation of why something is not being scheduled.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Why {
     /// The subject of the query, as a display name.
     pub asked: String,
-    /// Since when it waits, if that is known.
+    /// When the wait began, if known.
     pub waits_since: Option<Moment>,
     /// The causes, most important first.
     pub causes: Vec<Cause>,
-    /// Checks that found nothing, in a few words each.
+    /// Short descriptions of the possible causes that were checked and ruled out.
     pub ruled_out: Vec<String>,
-    /// Whether the scheduler reports what it is waiting for. Otherwise only its offers are known.
+    /// Whether the scheduler reports which resources it is waiting for. If not, the explanation is
+    /// based only on the offers that it received.
     pub is_asking: bool,
 }
 
 /// One cause that blocks scheduling.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Cause {
-    /// As in `C1`.
+    /// The cause's id, such as `C1`.
     pub id: String,
     pub stops: Stops,
-    /// One sentence.
+    /// A one-sentence description of the cause.
     pub text: String,
     /// How many agents this cause excludes.
     #[serde(default)]
@@ -54,7 +55,7 @@ pub enum Stops {
     Some,
 }
 
-/// What would help.
+/// A suggested fix.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Remedy {
     pub text: String,
@@ -73,28 +74,28 @@ pub fn arguments<'a>(verb: &'a str, name: &'a str, flags: &[&'a str]) -> Vec<&'a
     }
 }
 
-/// How many tasks of one shape to place.
+/// A query for how many tasks with given resources would fit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shape {
-    /// As in `cpus=1,mem=2048`.
+    /// The resources of each task, such as `cpus=1,mem=2048`.
     pub shape: String,
     pub count: u64,
 }
 
-/// How many tasks of one shape fit now.
+/// How many tasks with the requested resources fit now.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Fit {
     pub shape: String,
     pub wanted: u64,
     pub fits: u64,
-    /// How many would fit going by the total free resources alone.
+    /// How many tasks would fit if only the cluster's total free resources mattered.
     pub by_totals: u64,
-    /// Why agents cannot take one more.
+    /// The reasons why agents cannot run another such task.
     pub in_the_way: Vec<WrongAgents>,
 }
 
-/// Agents that cannot take one more task, for the same reason.
+/// A group of agents that cannot run another such task, all for the same reason.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct WrongAgents {
     pub reason: String,

@@ -1,4 +1,4 @@
-//! Follows all links of the pages, and looks at each page.
+//! Crawls the web UI by following every link, and checks each page.
 
 use crate::html::{Tag, read};
 use crate::{TestRequest, text};
@@ -6,13 +6,14 @@ use std::collections::{BTreeSet, VecDeque};
 use tepui_page::sample::{self, Size};
 use tepui_page::{POLICY, Response};
 
-/// Longer addresses lead nowhere.
+/// Links longer than this are not valid, so the crawl skips them.
 const ADDRESS_MAX: usize = 2000;
 
-/// At most this many pages below one path are read: they differ in their contents only.
+/// The maximum number of pages crawled under one path. Such pages use the same template, so a
+/// sample is enough.
 const ALIKE: usize = 24;
 
-/// Reads at most `pages` pages: enough to reach every kind.
+/// Crawls at most `pages` pages, which must be enough to reach every kind of page.
 fn crawl(size: Size, pages: usize) {
     let cluster = sample::cluster(size);
     let mut waiting = VecDeque::from(["/ui/".to_string()]);
@@ -56,7 +57,7 @@ fn crawl(size: Size, pages: usize) {
     }
 }
 
-/// Looks at a page, and returns the addresses of ours that it links to.
+/// Checks a page, and returns its links to other pages of the web UI.
 pub fn check(address: &str, response: &Response) -> Vec<String> {
     let short = tepui_page::query::start(address, 200);
     if response.status == 303 {
@@ -120,7 +121,8 @@ pub fn check(address: &str, response: &Response) -> Vec<String> {
         .collect()
 }
 
-/// What the security policy forbids, and what screen readers need.
+/// Checks that an element complies with the Content Security Policy, and has the attributes that
+/// screen readers need.
 fn check_tag(page: &str, tag: &Tag, ids: &BTreeSet<&str>) {
     for (name, value) in &tag.attributes {
         assert!(

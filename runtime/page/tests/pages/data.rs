@@ -1,4 +1,4 @@
-//! The JSON API: what the command line reads.
+//! Tests the JSON API that the command line reads.
 
 use crate::{TestRequest, text};
 use serde::de::DeserializeOwned;
@@ -67,7 +67,8 @@ fn pages_of_a_list_have_each_row_once() {
             after = next.bytes().map(|byte| format!("%{byte:02X}")).collect();
         }
     }
-    // A task that ends between two pages shifts nothing.
+    // A task that finishes between the requests for two pages must not shift the rows of the second
+    // page.
     let first: List<TaskRow> = read(&cluster, "tasks?limit=10&sort=task");
     let after: String = first
         .next
@@ -234,7 +235,7 @@ fn offers_that_come_and_go_are_not_shown_as_used() {
     cluster.put_agent_with_offered(declined, offered.without(&offer.resources));
     assert_eq!(used_now(&cluster), used);
 
-    // It was made after they were read.
+    // The offer was made after the offers were read.
     cluster.remove_offer(&offer.id);
     cluster.put_agent_with_offered(agent.clone(), offered);
     assert_eq!(used_now(&cluster), used);

@@ -1,4 +1,4 @@
-//! Changes through forms: a page in between says what will happen.
+//! Tests changes made through forms, including the preview that is shown before they are applied.
 
 use crate::html::{Tag, read};
 use crate::{TestRequest, text};
@@ -7,7 +7,8 @@ use tepui_page::model::Cluster;
 use tepui_page::sample::{self, Size};
 use tepui_page::{Answer, Need, Response};
 
-/// The fields of the page's form, as a browser sends them. `typed` replaces a value.
+/// Returns the fields of the page's form, as a browser would submit them. `typed` overrides the
+/// values of some fields.
 fn filled(response: &Response, typed: &[(&str, &str)]) -> String {
     let tags = read(&text(response));
     let start = tags
@@ -49,7 +50,7 @@ fn act(cluster: &Cluster, body: &str) -> Act {
 #[test]
 fn draining_takes_two_steps() {
     let cluster = sample::cluster(Size::Small);
-    // As from the list, with a choice of agents.
+    // Open the form as the list of agents does, with several agents selected.
     let form =
         TestRequest::post("/ui/act", "agent=d3f1-S1&agent=d3f1-S2&do=drain").answer(&cluster);
     let page = text(&form);
@@ -62,7 +63,7 @@ fn draining_takes_two_steps() {
         mark_gone: false,
     };
     assert_eq!(act(&cluster, &filled(&form, &[("grace", "30m")])), expected);
-    // A link alone changes nothing, whatever it says.
+    // A GET request must never apply a change, even with `confirmed=yes`.
     let link = "/ui/act?do=drain&agent=d3f1-S1&confirmed=yes";
     assert_eq!(TestRequest::get(link).answer(&cluster).status, 200);
     let posted = TestRequest::post(link, "").send(&cluster, None);

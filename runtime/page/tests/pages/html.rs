@@ -1,4 +1,4 @@
-//! A small reader of HTML that fails where a browser would guess.
+//! A small, strict HTML parser. It fails on malformed markup that a browser would try to repair.
 
 use std::collections::BTreeMap;
 
@@ -20,10 +20,11 @@ impl Tag {
     }
 }
 
-/// All elements, in their order.
+/// Returns all elements in document order.
 ///
 /// # Panics
-/// If elements do not end in order, an attribute is not quoted, or a name is not a plain one.
+/// If elements are not properly nested, an attribute value is not quoted, or a name contains
+/// unusual characters.
 pub fn read(page: &str) -> Vec<Tag> {
     let mut tags = Vec::new();
     let mut open: Vec<String> = Vec::new();
@@ -53,7 +54,7 @@ pub fn read(page: &str) -> Vec<Tag> {
     tags
 }
 
-/// Reads a start up to its `>` or `/>`.
+/// Parses a start tag, up to its `>` or `/>`.
 fn tag(rest: &mut &str) -> Tag {
     let is_name = |c: char| c.is_ascii_alphanumeric() || c == '-';
     let name = |rest: &mut &str| {
@@ -88,7 +89,7 @@ fn tag(rest: &mut &str) -> Tag {
     }
 }
 
-/// A text without its escapes.
+/// Decodes the HTML escapes in `text`.
 pub fn decoded(text: &str) -> String {
     let text = text
         .replace("&lt;", "<")

@@ -1,4 +1,4 @@
-//! All pages of made-up clusters, without a browser.
+//! Tests all pages on sample clusters, without a browser.
 
 mod crawl;
 mod data;
@@ -25,7 +25,8 @@ struct TestRequest<'a> {
     address: &'a str,
     body: &'a str,
     policy: &'a dyn Policy,
-    /// The result of the capacity check. Without it, a preview returns a need for one.
+    /// The result of the capacity check. If it is `None`, a preview asks the server to run the
+    /// check.
     room: Option<&'a RoomAnswer>,
 }
 
@@ -70,7 +71,7 @@ impl<'a> TestRequest<'a> {
         answer(cluster, &request)
     }
 
-    /// The final answer. What the server has to do is made up.
+    /// Returns the final response. Operations that need a server get sample results.
     fn answer(self, cluster: &Cluster) -> Response {
         match self.send(cluster, None) {
             Answer::Needs(Need::Calls(_)) => schedulers::exchange(self, cluster, sample::reply).0,
@@ -95,7 +96,7 @@ impl<'a> TestRequest<'a> {
     }
 }
 
-/// The sample result of a need. Its strings are hostile.
+/// Returns a sample result for a server operation. Its strings are malicious, to test escaping.
 fn given(need: &Need) -> Option<Given> {
     let hostile = "<script>alert(1)</script>\u{202e}\0".to_string();
     Some(match need {

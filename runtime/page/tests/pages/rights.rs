@@ -97,7 +97,7 @@ fn buttons_that_would_be_refused_are_hidden() {
     }
 }
 
-/// Sees one framework, and no role.
+/// Allows viewing one framework, and no roles.
 struct OneFramework<'a>(&'a str);
 
 impl Visible for OneFramework<'_> {

@@ -9,7 +9,7 @@ use tepui_page::act::{AppQuestion, RoomAnswer, RoomQuestion};
 use tepui_page::sample::{self, Size};
 use tepui_page::{Answer, Given, Need};
 
-/// The question of a request, once the scheduler has answered.
+/// Returns the capacity check that a request asks for after the scheduler has replied.
 fn question_of(asked: TestRequest<'_>) -> RoomQuestion {
     let cluster = sample::cluster(Size::Well);
     let asked = TestRequest {

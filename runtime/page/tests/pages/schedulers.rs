@@ -1,4 +1,4 @@
-//! Apps and jobs, with made-up answers of their schedulers.
+//! Tests the app and job pages, with sample scheduler responses.
 
 use crate::crawl::check;
 use crate::html::read;
@@ -33,7 +33,8 @@ const PAGES: [&str; 17] = [
 
 const REVERT: &str = "/ui/change?do=revert&app=/shop/web&version=2026-12-09T09:30:00.000Z";
 
-/// The final answer, and the calls that changed something.
+/// Runs a request to completion. Returns the response, and the scheduler calls that would change
+/// something.
 pub fn exchange(
     asked: TestRequest<'_>,
     cluster: &Cluster,
@@ -65,7 +66,7 @@ pub fn encoded(text: &str) -> String {
     text.bytes().map(|byte| format!("%{byte:02X}")).collect()
 }
 
-/// What a browser sends for the hidden fields of a page.
+/// Encodes a page's hidden form fields as a browser would submit them.
 pub fn hidden(page: &Response) -> String {
     let tags = read(&text(page));
     let fields = tags
@@ -190,7 +191,8 @@ fn the_overview_and_the_search_do_without_schedulers() {
         check(address, &page);
         assert!(text(&page).contains("The jobs are left out"), "{address}");
     }
-    // The replies of the second scheduler follow that of the first, whatever it is.
+    // If the app scheduler returns an error, the job scheduler's reply must still be read and
+    // shown.
     let locked = |call: &Call| match call.path.starts_with("/v2") {
         true => Reply {
             status: 401,

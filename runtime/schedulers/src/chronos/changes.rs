@@ -18,7 +18,8 @@ use tepui_core::time::Wall;
 use tepui_formats::chronos::read;
 use tepui_jobs::{Done, Job, JobName, Orphans, Post, Request, Trigger, format_utc};
 
-/// How many jobs one request may contain. The scheduler does nothing else while it stores them.
+/// The maximum number of jobs in one request. It is limited because the scheduler is blocked while
+/// it stores them.
 const POSTS_MAX: usize = 10_000;
 
 /// This host's time.
@@ -91,7 +92,8 @@ pub async fn answer(
         (Change::MarkSuccess(name), _) => {
             format!("marked job {name} as successful").into_response()
         }
-        // chronos-python treats an empty body with any other status as an error.
+        // Return 204, because chronos-python treats an empty body with any other status as an
+        // error.
         _ => StatusCode::NO_CONTENT.into_response(),
     };
     hints.log();
@@ -99,8 +101,8 @@ pub async fn answer(
     Ok(answer)
 }
 
-/// Warns about missing secrets, and refuses secrets while an instance of an earlier release would
-/// drop them.
+/// Warns about missing secrets. Also refuses to add secrets to a job while a master or scheduler
+/// instance runs an earlier release, which would drop them.
 async fn check_secrets(api: &Api, posts: &[Post], hints: &Hints) -> Result<(), Refusal> {
     let jobs: Vec<_> = posts
         .iter()
@@ -140,7 +142,8 @@ fn parse(body: &[u8]) -> Result<Value, String> {
 /// constraints contain patterns.
 fn effort(body: &[u8]) -> usize {
     const SEARCHED_MAX: usize = 1 << 20;
-    // A zero byte indicates UTF-16 or UTF-32, in which the search would miss the word.
+    // Look for the constraint operator LIKE. A zero byte suggests UTF-16 or UTF-32, in which the
+    // search would miss the word, so assume that it is present.
     let may_be_like = |word: &[u8]| word.eq_ignore_ascii_case(b"LIKE") || word[0] == 0;
     match body.len() > SEARCHED_MAX || body.windows(4).any(may_be_like) {
         true => usize::MAX,

@@ -53,7 +53,7 @@ impl From<Error> for Refusal {
     }
 }
 
-/// Runs `work` on another thread if it handles many jobs or bytes.
+/// Runs `work` on another thread if it processes many jobs or bytes, and otherwise inline.
 pub async fn aside<T: Send + 'static>(
     bytes: usize,
     work: impl FnOnce() -> Result<T, Refusal> + Send + 'static,

@@ -120,8 +120,9 @@ pub(crate) fn check(job: &Value) -> Result<(), String> {
     post.job.validate().map_err(|error| error.to_string())
 }
 
-/// Returns a job's first scheduled time if it is too late to run it. A job that `was_disabled`
-/// skips all past times, while a new job still runs those within its epsilon.
+/// Returns a job's first scheduled time if that time has passed and will be skipped. A job that
+/// `was_disabled` skips all past times. A new job still runs those that are late by no more than
+/// its `epsilon`.
 #[must_use]
 pub fn skipped_start(job: &Value, was_disabled: bool) -> Option<String> {
     let now = changes::now();

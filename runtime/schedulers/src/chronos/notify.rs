@@ -15,7 +15,7 @@ const QUEUED_MAX: usize = 16_384;
 /// A notification is dropped after this many failed attempts, so that it cannot block later ones.
 const ATTEMPTS_MAX: u32 = 3;
 
-/// What a receiver expects.
+/// The message format that a notification receiver expects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReceiverKind {
     /// Chronos' JSON object with the message and the job's fields.

@@ -96,8 +96,8 @@ async fn search(
         let has = |text: &str, part: &String| text.to_lowercase().contains(part);
         let in_name = |part: &String| has(status.job().name.as_str(), part);
         let in_command = |part: &String| has(&status.job().command, part);
-        // `any` adds to the jobs that `name` and `command` select. On its own, it must not select
-        // every job.
+        // A job matches if it passes the `name` and `command` filters, or if it matches `any`. If
+        // only `any` is given, the absent `name` and `command` filters must not match every job.
         let selects = name.is_some() || command.is_some() || any.is_none();
         selects && name.iter().all(in_name) && command.iter().all(in_command)
             || any.iter().any(|part| in_name(part) || in_command(part))
@@ -124,7 +124,8 @@ async fn statuses(api: &Api, asked: &Parameters) -> Result<Response, Refusal> {
         for one in jobs.jobs().filter(is_named) {
             let outcome = status::last_outcome(one);
             *counts.entry(outcome).or_default() += 1;
-            // There are four outcomes. The bound limits the work for a very long parameter.
+            // Check at most four words, since there are only four outcomes. This limits the work
+            // for a very long parameter.
             if last.is_empty() || last.split(',').take(4).any(|word| word == outcome) {
                 chosen.push(one);
             }
@@ -191,7 +192,7 @@ async fn calendar(api: &Api, asked: &Parameters) -> Result<Response, Refusal> {
     .await
 }
 
-/// The next scheduled times of a schedule that is not posted yet.
+/// Returns the next scheduled times of a schedule, without storing a job.
 fn preview(asked: &Parameters) -> Result<Response, Refusal> {
     let text = |key| asked.get(key).unwrap_or_default();
     let schedule = Schedule::parse(text("schedule"), text("zone"));

@@ -39,7 +39,7 @@ const BELOW: [&str; 25] = [
     "leader",
 ];
 
-/// The paths, for the list of a server's routes.
+/// Returns one example path for each route, for the server's list of routes.
 pub fn paths() -> impl Iterator<Item = String> {
     let all = PREFIXES
         .into_iter()
@@ -60,7 +60,8 @@ pub fn need(head: &Parts) -> Option<Need> {
     Some(match Route::of(&head.method, path).ok()? {
         Route::Query(Query::Metrics | Query::Prometheus) => Need::Whole(Action::GetEndpoints),
         Route::Query(_) | Route::Change(Change::Check) => Need::Partly(Action::ViewJobs),
-        // Every permission that changes jobs includes running them.
+        // Require only the permission to run jobs here, because every other permission that changes
+        // jobs includes it.
         Route::Change(_) => Need::Partly(Action::RunJobs),
     })
 }

@@ -21,7 +21,7 @@ pub enum Change {
     Check,
     Delete(String),
     Run(String),
-    /// Like `Run`, but the answer identifies the run.
+    /// Like `Run`, but the response contains the id of the new run.
     OpenRun(String),
     MarkSuccess(String),
     Kill(String),
@@ -91,7 +91,8 @@ fn find(method: &str, parts: &[&str]) -> Option<Route> {
     if method == "GET" {
         return query(parts).map(Route::Query);
     }
-    // The arguments in a task's id may contain a plus sign.
+    // A task id includes the run's arguments, which may contain `+`. Escape it so that it is not
+    // decoded as a space.
     let task = |id: &str| unescaped(&id.replace('+', "%2B"));
     Some(Route::Change(match (method, parts) {
         ("POST" | "PUT", ["iso8601"]) => Change::PostScheduled,

@@ -32,7 +32,7 @@ impl Client {
         )
     }
 
-    /// `line` is a method and a path.
+    /// Sends a request. `line` is the method and the path, separated by a space.
     async fn send(&self, line: &str, body: &str) -> (u16, String) {
         let (method, path) = line.split_once(' ').unwrap();
         let request = Request::builder().method(method).uri(path);

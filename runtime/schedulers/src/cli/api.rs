@@ -1,4 +1,5 @@
-//! The port of an instance's REST API, and the paths that both schedulers have.
+//! Opens and serves a scheduler instance's REST API, including the paths that both schedulers
+//! share.
 
 use super::SERVICE;
 use super::flags::{InstanceFlags, Kind};
@@ -32,7 +33,7 @@ const CONNECTIONS_MAX: u64 = 16_384;
 /// A connection is replaced only after it has been idle for this long.
 const IDLE_MIN: Duration = Duration::from_secs(5);
 
-/// The pause between two checks whether a connection can be accepted.
+/// The polling interval while waiting for capacity to accept another connection.
 const PLACE_PAUSE: Duration = Duration::from_millis(5);
 
 /// Opens the API's port.
@@ -56,7 +57,7 @@ pub(super) fn listen(flags: &InstanceFlags, kind: Kind) -> Result<TcpListener, F
     })
 }
 
-/// Adds the common paths, the credentials, the rules for browsers and the limits to `api`.
+/// Wraps `api` with the shared paths, authentication, browser security rules and request limits.
 pub(super) fn served<L: Hosted>(
     flags: &InstanceFlags,
     kind: Kind,
@@ -107,7 +108,7 @@ pub(super) fn served<L: Hosted>(
     names.add(&flags.host());
     names.allow(&flags.allowed_hosts);
     Served {
-        // This prepares the routes once. Otherwise each request would do it.
+        // `with_state` finalizes the routes once. Without it, axum would do that for every request.
         router: router.with_state(()),
         guard: Guard::new(names, false),
         connections: Connections::new(connections_max()),
@@ -139,7 +140,8 @@ fn to_page(master: &str, page: &str, headers: &HeaderMap) -> Response {
         .and_then(|host| host.rsplit_once(':'));
     let scheme = tepui_http::secure::scheme();
     let location = match (master.parse::<SocketAddr>(), asked) {
-        // The master runs on this host, but the browser may not.
+        // A loopback address would not work in a browser on another host, so use the host name that
+        // the browser requested.
         (Ok(master), Some((host, _))) if master.ip().is_loopback() => {
             format!("{scheme}://{host}:{}{page}", master.port())
         }
@@ -148,8 +150,9 @@ fn to_page(master: &str, page: &str, headers: &HeaderMap) -> Response {
     (StatusCode::FOUND, [(header::LOCATION, location)]).into_response()
 }
 
-/// Raises this process' limit of open files as far as allowed. A follower needs two files for each
-/// request, and a third of the files remains for masters and health checks.
+/// Raises this process's open file limit as far as allowed, and returns the maximum number of
+/// connections. That is a third of the limit: a follower needs two sockets for each request that it
+/// forwards, and the last third is left for connections to masters and for health checks.
 fn connections_max() -> usize {
     let mut files = getrlimit(Resource::Nofile);
     files.current = files.maximum;

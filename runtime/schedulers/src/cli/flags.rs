@@ -15,12 +15,13 @@ use tepui_node::net::find::Masters;
 use tepui_recorder::{Recording, RecordingFlags};
 use tepui_workload::DefaultUser;
 
-/// What distinguishes the two schedulers.
+/// The constants that differ between `tepui service` and `tepui cron`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Kind {
     /// The subcommand.
     pub command: &'static str,
-    /// The program whose API is served. It is also the default name of the framework.
+    /// The scheduler whose API is implemented: `marathon` or `chronos`. It is also the default
+    /// framework name.
     pub api: &'static str,
     /// The default port.
     pub port: u16,
@@ -104,7 +105,8 @@ impl InstanceFlags {
     /// The flight recorder's settings, or `None` if it is off.
     pub(super) fn recording(&self, kind: Kind, address: &str) -> Option<Recording> {
         if self.work_dir.is_none() && self.recording.needs_work_dir() {
-            // Only warn, because TEPUI_RECORDING_SIZE may be meant for this host's master.
+            // Warn instead of failing, because TEPUI_RECORDING_SIZE may have been set for a master
+            // on the same host.
             tracing::warn!("the flight recorder is off: it needs --work_dir or --recording_dir");
             return None;
         }
@@ -179,8 +181,8 @@ impl InstanceFlags {
         }
     }
 
-    /// The user that is set on each task. The framework's user cannot serve as the default, because
-    /// the masters never let it change.
+    /// The default user, which is set explicitly on each task. The framework's user cannot serve as
+    /// the default, because the masters do not allow a framework's user to change.
     pub(super) fn default_user(&self) -> Result<DefaultUser, Failure> {
         Ok(match self.user()? {
             user if user == "root" && self.mesos_user.is_none() => {
@@ -198,7 +200,7 @@ impl InstanceFlags {
         })
     }
 
-    /// The framework as the masters see it while the instance at `address` leads.
+    /// The `FrameworkInfo` that the instance at `address` subscribes with when it is the leader.
     pub(super) fn framework(&self, kind: Kind, address: &str) -> Result<FrameworkInfo, Failure> {
         let capabilities = [
             "GPU_RESOURCES",

@@ -42,10 +42,10 @@ pub const CRON: Kind = Kind {
     leader: "/leader",
 };
 
-/// The most threads that serve clients.
+/// The maximum number of threads that serve clients.
 const THREADS_MAX: usize = 8;
 
-/// After a signal, how long the masters may take to store the pending writes.
+/// How long to wait, after a termination signal, for the masters to store the pending writes.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long to wait at shutdown for the last responses to reach clients.

@@ -173,7 +173,8 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         SERVICE,
         |info| Config {
             framework: Some(info.clone()),
-            // Resolve this late, because only now is it known whether the cluster is secure.
+            // An insecure cluster has no permissions, so `ByPermission` means `Always` there.
+            // Decide this here, because the security mode is not known earlier.
             reclaim: match config.reclaim {
                 Reclaim::ByPermission if !tepui_http::secure::is_on() => Reclaim::Always,
                 other => other,

@@ -56,7 +56,7 @@ const UNNEEDED: [(&[&str], &str); 5] = [
     ),
 ];
 
-/// The flags without an effect that were given, with the reasons.
+/// The ignored flags that the user passed, each with the reason why it is not needed.
 #[derive(Clone, Debug, Default)]
 pub struct Unneeded(Vec<(&'static str, &'static str)>);
 

@@ -1,11 +1,13 @@
 //! Tracks whether a request that failed on this instance is safe to retry.
 //!
-//! Leadership can be lost after a request is routed but before the loop receives it. The handle
-//! records the effects of its calls, so handlers do not have to.
+//! The instance can lose leadership after a request was routed to it, but before the scheduler's
+//! loop receives the request. The instance handle records whether each call may have changed
+//! something, so that handlers do not have to.
 
 use std::cell::Cell;
 
-/// The effect of a handler's calls. With several calls, the greatest value applies.
+/// The effect of a handler's calls to the scheduler. If it made several calls, the greatest value
+/// in this enum's order applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Trace {
     Nothing,

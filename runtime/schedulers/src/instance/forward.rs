@@ -27,7 +27,8 @@ use tokio::time::{Instant, timeout_at};
 /// The largest body of a request.
 pub const BODY_BYTES_MAX: usize = 16 << 20;
 
-/// The memory budget of all large bodies. Small bodies have a second budget of this size.
+/// The total memory budget for large request bodies. Small bodies have a separate budget of the
+/// same size.
 const BODIES_BYTES_MAX: usize = 256 << 20;
 
 /// Bodies up to this size have a budget of their own, which a few large ones cannot exhaust.
@@ -44,13 +45,14 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// The header that identifies the forwarding follower, in both the request and the response.
 const VIA: &str = "x-marathon-via";
 
-/// Marks the answer of an instance that did not handle a forwarded request.
+/// The response header with which an instance reports that it is not the leader, and did not handle
+/// a forwarded request.
 const RETURNED: &str = "x-tepui-not-leading";
 
 /// The content type of a stream of events.
 const EVENTS: &[u8] = b"text/event-stream";
 
-/// Builds an error answer in the form that the clients of an API read.
+/// Builds an error response in the format that the API's clients expect.
 pub type Refuse = fn(StatusCode, &str) -> Response;
 
 pub(crate) fn bodies() -> Bodies {
@@ -58,10 +60,11 @@ pub(crate) fn bodies() -> Bodies {
 }
 
 impl<L: Hosted> Instance<L> {
-    /// Serves the routes and the fallback of `router` on the leader, and forwards them to the
-    /// leader on a follower. Merge routes that each instance answers itself into the result.
+    /// Wraps `router`, including its fallback, so that the leader handles requests and a follower
+    /// forwards them to the leader. Routes that every instance handles locally must be merged into
+    /// the result afterwards.
     ///
-    /// The body of a request is in memory when its handler runs, so handlers can extract `Bytes`.
+    /// The request body is fully buffered before a handler runs, so handlers can extract `Bytes`.
     pub fn forwarding(&self, router: Router, refuse: Refuse) -> Router {
         let via = HeaderValue::from_str(&format!("1.1 {}", self.address()));
         let forwarder = Forwarder {
@@ -158,8 +161,8 @@ impl Forwarder {
         let (answer, change) = tokio::select! {
             biased;
             answer = &mut sent => (answer, Some(change)),
-            // The response to an abdication arrives at about the same time as the news of the new
-            // leader.
+            // The leader has changed, but wait briefly for its response anyway. If the request told
+            // it to abdicate, the response arrives at about the same time as the change.
             () = &mut change => {
                 let late = tokio::time::timeout(RETRY_PAUSE, sent).await;
                 (late.unwrap_or_else(|_| Err(changed())), None)
@@ -207,8 +210,8 @@ impl Forwarder {
 
 type Change = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// The body of the leader's response. It ends when the leader changes and no data is pending, since
-/// a stream from an unresponsive host would otherwise never end.
+/// The body of the leader's response. It ends when the leader changes and no data is pending,
+/// because a stream from an unresponsive host would otherwise never end.
 struct WhileLeading {
     body: Incoming,
     /// Whether the body is an event stream, which may end anywhere. Any other truncated body must

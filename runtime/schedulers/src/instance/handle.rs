@@ -1,4 +1,4 @@
-//! The handle of an instance.
+//! The handle through which request handlers use a scheduler instance.
 
 use crate::instance::attempt::{Trace, record};
 use crate::instance::outputs::{Subscribers, Subscription};
@@ -10,13 +10,14 @@ use tepui_core::scheduler::replicated::Replicated;
 use tepui_core::time::Now;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
-/// How many requests and reads may be queued or wait for the masters. Further callers wait.
+/// The maximum number of requests and reads that are queued or waiting for the masters. Additional
+/// callers wait for a free slot.
 const PENDING_MAX: usize = 1_024;
 
-/// How long a caller waits for its turn, and then for its answer.
+/// How long a caller waits for a free slot in the queue, and then again for its response.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A replicated scheduler whose values may move between threads.
+/// A replicated scheduler whose types can be sent between threads.
 pub trait Hosted:
     Replicated<Config: Send, Request: Send, Answer: Send, Output: Send + Sync> + Send
 {
@@ -33,16 +34,16 @@ pub enum Unavailable {
     /// This instance is not the leader. Nothing was changed.
     #[error("This instance is not the leader. Nothing was changed. Try again.")]
     NotLeading,
-    /// This instance is not the leader. Nothing was changed.
+    /// The queue of requests is full. Nothing was changed.
     #[error("Too many requests are waiting. Nothing was changed. Try again later.")]
     Busy,
-    /// The instance stopped leading, or the masters did not answer in time.
+    /// The instance lost leadership, or the masters did not confirm the request in time.
     #[error(
         "The masters did not confirm the request, for example because the leader changed. A change \
          was stored completely or not at all. Read the current state before you try again."
     )]
     Unconfirmed,
-    /// This instance is not the leader. Nothing was changed.
+    /// The scheduler's stored state has reached its size limit. Nothing was changed.
     #[error(
         "The stored state has {bytes} bytes, and the limit is {limit}. Nothing was changed. Delete \
          something first."
@@ -73,7 +74,7 @@ pub enum Leader {
     },
 }
 
-/// The relation of an instance to the other instances and to the cluster.
+/// An instance's view of the leader, the masters and the other instances.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
     /// Which instance leads.
@@ -84,7 +85,8 @@ pub struct Status {
     pub master: Option<String>,
     /// Whether the leading master or another instance runs an earlier release.
     pub has_older_nodes: bool,
-    /// The oldest wire version among them and this instance, once a master has reported it.
+    /// The oldest wire protocol version among the leading master and all instances, including this
+    /// one. `None` until a master has reported it.
     pub oldest_version: Option<u16>,
 }
 
@@ -121,7 +123,8 @@ impl<L: Replicated> fmt::Debug for Instance<L> {
 }
 
 impl<L: Hosted> Instance<L> {
-    /// A handle and the loop's end of it. `address` is `host:port` of this instance's API.
+    /// Creates a handle, and the [`Owner`] through which the scheduler's loop receives its
+    /// commands. `address` is the `host:port` of this instance's API.
     #[must_use]
     pub fn new(address: String) -> (Instance<L>, Owner<L>) {
         let (commands, received) = mpsc::channel(PENDING_MAX);
@@ -138,7 +141,8 @@ impl<L: Hosted> Instance<L> {
         (Instance(Arc::new(shared)), owner)
     }
 
-    /// Passes a request to the scheduler. Returns its answer when its writes are stored.
+    /// Passes a request to the scheduler. Returns the response once the masters have stored the
+    /// resulting writes.
     ///
     /// # Errors
     /// See [`Unavailable`].
@@ -163,10 +167,11 @@ impl<L: Hosted> Instance<L> {
             .await
     }
 
-    /// Reads the scheduler's state. Returns the result when all that `read` saw is stored.
+    /// Reads the scheduler's state. Returns the result only once the masters have stored all the
+    /// state that `read` saw.
     ///
-    /// `read` runs in the loop, and the scheduler waits for it: copy what is needed, and format it
-    /// afterwards.
+    /// `read` runs in the scheduler's loop and blocks it, so only copy what is needed, and format
+    /// it afterwards.
     ///
     /// # Errors
     /// See [`Unavailable`].
@@ -230,10 +235,10 @@ impl<L: Hosted> Instance<L> {
         }
     }
 
-    /// Subscribes to the outputs that `wanted` accepts, and to the changes of leadership. The
-    /// subscription ends if more than `queued_max` updates wait for the subscriber; then `hangup`
-    /// closes the subscriber's connection. Every request has a [`Hangup`](super::Hangup) as an
-    /// extension.
+    /// Subscribes to changes of leadership, and to the outputs for which `wanted` returns true. If
+    /// more than `queued_max` updates are queued for the subscriber, the subscription ends and
+    /// `hangup` closes the subscriber's connection. Every request carries a
+    /// [`Hangup`](super::Hangup) as an extension.
     #[must_use]
     pub fn subscribe(
         &self,
@@ -256,7 +261,7 @@ impl<L: Hosted> Instance<L> {
         self.0.status.borrow().clone()
     }
 
-    /// The status and its changes.
+    /// Returns a receiver that is notified whenever the status changes.
     #[must_use]
     pub fn statuses(&self) -> watch::Receiver<Status> {
         self.0.status.clone()

@@ -10,7 +10,8 @@ use tokio::sync::mpsc::{self, error::TrySendError};
 pub enum Update<O> {
     /// This instance became the leader. This update precedes all outputs of the term.
     Elected,
-    /// An output whose writes are stored.
+    /// An output of the scheduler. It is delivered only after the masters have stored the writes
+    /// that produced it.
     Output(Arc<O>),
     /// This instance stopped leading. A stream of events must end here.
     Deposed,
@@ -76,8 +77,8 @@ impl<O> Subscribers<O> {
     ) -> Subscription<O> {
         let (queue, updates) = mpsc::channel(queued_max.max(1));
         let mut all = self.0.lock();
-        // Remove disconnected subscribers here too, since otherwise only an output would remove
-        // them.
+        // Remove disconnected subscribers here too. Otherwise they would accumulate until the
+        // scheduler publishes an output.
         all.retain(|subscriber| !subscriber.queue.is_closed());
         all.push(Subscriber {
             queue,

@@ -1,4 +1,4 @@
-//! The loop's end of an instance's handle.
+//! The side of an instance handle that the scheduler's loop owns.
 
 use crate::instance::outputs::{Subscribers, Update};
 use crate::instance::{Leader, Status, Unavailable};
@@ -10,8 +10,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 /// [`Unavailable::Unconfirmed`].
 pub type Release = Box<dyn FnOnce() + Send>;
 
-/// Reads the state, which is `None` on a follower. The loop calls the returned function when all
-/// writes so far are stored.
+/// Reads the state, which is `None` on a follower. It returns a function that delivers the result,
+/// and the loop calls that function once all earlier writes are stored.
 pub type Reading<L> = Box<dyn FnOnce(Option<(&L, Now)>) -> Release + Send>;
 
 /// Builds a request from the current state. `Err` holds the response to a refused request.
@@ -28,7 +28,7 @@ pub enum Command<L: Replicated> {
         /// Receives the answer when its writes are stored.
         answer: oneshot::Sender<Result<L::Answer, Unavailable>>,
     },
-    /// A request that is built immediately before its step.
+    /// A request that is built from the current state, immediately before the scheduler handles it.
     Prepare {
         /// Builds the request.
         prepare: Preparation<L>,
@@ -37,7 +37,7 @@ pub enum Command<L: Replicated> {
     },
     /// A read.
     Read(Reading<L>),
-    /// Ends the term.
+    /// Gives up the leadership.
     Abdicate {
         /// Receives an error if the instance does not lead.
         answer: oneshot::Sender<Result<(), Unavailable>>,

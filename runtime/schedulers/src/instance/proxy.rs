@@ -17,7 +17,7 @@ use tepui_node::access::Caller;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long the head of an answer may take. The leader's own timeouts are shorter.
+/// The timeout for receiving the response headers. It is longer than the leader's own timeouts.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(70);
 
 /// Hop-by-hop headers, which describe one connection and must not be forwarded.
@@ -84,7 +84,8 @@ fn remove(headers: &mut HeaderMap, names: &[&str]) {
 /// Proxies every request to the server at `address`. If that server is unreachable, returns 502
 /// with `remedy` appended to the message.
 pub fn proxy(address: String, remedy: &'static str, refuse: Refuse) -> Router {
-    /// Marks a request that passed a proxy, in case `address` leads back to it.
+    /// The header that marks a request as already proxied. It prevents a loop if `address` points
+    /// back to this server.
     const PROXIED: &str = "x-tepui-proxied";
     let bodies = bodies();
     Router::new().fallback(move |request: Request| async move {

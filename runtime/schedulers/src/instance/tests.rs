@@ -18,7 +18,7 @@ use tepui_http::server::browser::{Guard, Names};
 use tepui_http::server::connections::Connections;
 use tokio::net::TcpListener;
 
-/// Adds numbers, and emits each sum.
+/// A minimal scheduler that adds up numbers, and outputs each new sum.
 struct Sum(u32);
 
 impl Replicated for Sum {

@@ -11,7 +11,7 @@ use tepui_services::{Request, Services};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 const INTERVAL: Duration = Duration::from_secs(5);
-/// How many agents are asked at once.
+/// The maximum number of agents queried concurrently.
 const AGENTS_MAX: usize = 128;
 const AGENT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time limit of one round. Agents not polled by then are skipped, so that the other samples
@@ -23,7 +23,7 @@ const ANSWER_BYTES_MAX: usize = 4 << 20;
 /// The maximum age of a sample from which current usage is computed.
 const SPAN_SECONDS_MAX: f64 = 30.0;
 
-/// One entry of an agent's `/monitor/statistics`. It includes the containers of a pod.
+/// One entry of an agent's `/monitor/statistics`. For a pod, it covers all containers.
 #[derive(Deserialize)]
 struct Executor {
     framework_id: String,
@@ -40,7 +40,8 @@ struct Sample {
 
 type Samples = BTreeMap<TaskId, Sample>;
 
-/// Measures while `instance` leads, until it ends.
+/// Starts a tokio task that measures CPU usage whenever `instance` is the leader. It runs until the
+/// instance stops.
 pub fn start(instance: &Instance<Services>) {
     let instance = instance.clone();
     tokio::spawn(async move {
@@ -67,7 +68,8 @@ pub fn start(instance: &Instance<Services>) {
     });
 }
 
-/// The samples, and one of the failures. `None` unless this instance leads.
+/// Samples all agents. Returns the samples, and one example error if any agent failed. Returns
+/// `None` if this instance is not the leader.
 async fn sample_all(instance: &Instance<Services>) -> Option<(Samples, Option<String>)> {
     let framework = instance.status().framework_id?;
     if !instance.leads() {
@@ -109,7 +111,8 @@ async fn sample(address: String, framework: &str, tasks: Vec<TaskId>) -> Result<
         .filter_map(|one| Some((one.executor_id.as_str(), one.statistics?)))
         .collect();
     let found = tasks.into_iter().filter_map(|id| {
-        // An app's own executor has the longer id.
+        // Statistics are keyed by executor id. That is the task's id, or `marathon-` and the task's
+        // id if the app has a custom executor.
         let sample = (own.get(id.as_str())).or_else(|| own.get(&*format!("marathon-{id}")));
         Some((id, *sample?))
     });
@@ -129,9 +132,10 @@ fn between(before: &Sample, now: &Sample) -> Option<u64> {
     let seconds = |of: &Sample| Some(of.cpus_user_time_secs? + of.cpus_system_time_secs?);
     let used = seconds(now)? - seconds(before)?;
     let span = now.timestamp? - before.timestamp?;
-    // Without cgroups, the CPU time decreases when one of the task's processes exits.
+    // Reject a negative difference. Without cgroups, the reported CPU time decreases when one of
+    // the task's processes exits.
     let is_valid = used >= 0.0 && (1.0..=SPAN_SECONDS_MAX).contains(&span);
-    // An agent's numbers are not trusted, and their sum must not overflow.
+    // Clamp the value, because an agent's numbers are untrusted and their sum must not overflow.
     is_valid.then(|| (1000.0 * used / span).round().min(1e9) as u64)
 }
 

@@ -46,9 +46,9 @@ pub struct Settings {
     pub framework_name: String,
     /// How long the masters keep the tasks while no instance leads.
     pub failover_timeout: Duration,
-    /// The user of tasks whose app names none.
+    /// The default user for the tasks of apps that do not specify one.
     pub user: Option<String>,
-    /// The address of the web interface, if the operator has set one.
+    /// The URL of the web UI, if the operator has set one.
     pub webui_url: Option<String>,
     /// The scheduler's own settings.
     pub config: Config,

@@ -12,16 +12,17 @@ use tepui_services::{PathId, Request, Services, VolumeState, VolumeView};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-/// The pause between two rounds.
+/// The pause between two rounds of polling.
 const INTERVAL: Duration = Duration::from_secs(3);
-/// How many agents are asked at once.
+/// The maximum number of agents queried concurrently.
 const AGENTS_MAX: usize = 128;
 const AGENT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Enough for 10,000 volumes. An agent with a longer answer counts as not measured.
+/// The maximum response size, enough for 10,000 volumes. If an agent's response is longer, its
+/// volumes count as not measured.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
-/// The most characters of an agent's text that are kept.
+/// The maximum number of characters kept from an agent's message.
 const TEXT_CHARS_MAX: usize = 500;
-/// The most missing volumes that are stored for predictions.
+/// The maximum number of missing volumes that are stored for use in predictions.
 const MISSING_MAX: usize = 1000;
 /// A volume that is at least this full gets an alert.
 const FULL_PERCENT: u64 = 90;
@@ -33,12 +34,13 @@ pub struct Status {
     id: String,
     size_bytes: u64,
     used_bytes: Option<u64>,
-    /// What is wrong with the volume's directory.
+    /// Why the volume's data is missing, if it is.
     pub missing: Option<String>,
 }
 
 impl Status {
-    /// Rounded up, as in the message of a task that is killed for its volume.
+    /// The space used, in MiB. It is rounded up, to match the message of a task that is killed for
+    /// exceeding its volume's size.
     pub fn used_mib(&self) -> Option<u64> {
         self.used_bytes.map(|bytes| bytes.div_ceil(1 << 20))
     }
@@ -47,20 +49,21 @@ impl Status {
 /// A volume of an instance that needs an operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Alert {
-    /// Whether its data is missing. Otherwise it is nearly full.
+    /// Whether the volume's data is missing. If false, the alert means that the volume is nearly
+    /// full.
     pub is_missing: bool,
     /// Says what is wrong and what to do.
     pub text: String,
 }
 
-/// The result of a round.
+/// The result of one round of polling.
 #[derive(Debug, Default)]
 pub struct Measurements {
     /// By persistence id.
     statuses: BTreeMap<String, Status>,
     /// The most urgent alert of each app.
     alerts: BTreeMap<PathId, Alert>,
-    /// The keys of the instances' volumes of which some data is missing.
+    /// The key of each instance's set of volumes in which some data is missing.
     missing: BTreeSet<Arc<str>>,
 }
 
@@ -135,12 +138,13 @@ fn alert(name: &str, status: &Status) -> Option<Alert> {
     })
 }
 
-/// Gives the result of the latest round.
+/// Provides the result of the latest round of polling.
 #[derive(Clone, Debug)]
 pub struct Monitor(watch::Receiver<Arc<Measurements>>);
 
 impl Monitor {
-    /// Measures while `instance` leads, until it ends.
+    /// Starts a tokio task that polls the agents whenever `instance` is the leader. It runs until
+    /// the instance stops.
     pub fn start(instance: &Instance<Services>) -> Monitor {
         let (publish, latest) = watch::channel(Arc::<Measurements>::default());
         let instance = instance.clone();

@@ -145,7 +145,8 @@ fn previous_cas_and_their_pins_verify_the_newest_one() {
         trusting(&all[0]).verify(&sent, ISSUED),
         &["another cluster"],
     );
-    // A replaced CA may be compromised.
+    // A client that trusts only the newest CA must reject chains from earlier CAs, which may be
+    // compromised.
     let previous = after_rotations(&all[..2], ISSUED);
     assert_fails(
         trusting(&all[2]).verify(&previous, ISSUED),

@@ -1,4 +1,5 @@
-//! Requests for an identity. They use a setup of their own, since the process may have none yet.
+//! Requests that obtain an identity from the masters. They use their own TLS setup, because the
+//! process may not have one yet.
 
 use super::{Directory, DirectoryError, host_id, json};
 use crate::api::{self, HostIdentity, Join, Joined};
@@ -106,7 +107,8 @@ pub async fn ask<T: DeserializeOwned>(
             }
             break;
         }
-        // One master with a bad certificate must not hide that the others are only busy.
+        // Prefer a temporary failure to a final one: one master with a bad certificate must not
+        // hide that the others are only busy.
         if failure.as_ref().is_none_or(|previous| previous.is_final) {
             refused.why = format!("cannot query {address}: {refused}");
             failure = Some(refused);
@@ -162,8 +164,9 @@ async fn post(
     ))
 }
 
-/// Renews the identity of a host that has joined before, to find out whether it was revoked. If no
-/// master leads, `own` is returned: the host may be needed to elect one.
+/// Renews the identity of a host that has joined before, to find out whether the host was revoked.
+/// If there is no leader, this returns the current identity `own`, because the host may be needed
+/// to elect a leader.
 pub async fn confirm(
     directory: &Directory,
     own: HostIdentity,
@@ -191,11 +194,11 @@ pub async fn confirm(
 }
 
 /// Joins the cluster of `token`, as a master if it is a master's token. `address` is the
-/// `HOST:PORT` of that master, and `names` are the host's IP addresses and DNS names. The caller
-/// adds a new master to the members.
+/// `HOST:PORT` of that master, and `names` are the host's IP addresses and DNS names. For a new
+/// master, the caller must then add it to the cluster's members.
 ///
-/// A call after an interruption does not use the token again, and a host that has joined only
-/// calls [`confirm`].
+/// Repeating an interrupted call does not consume another use of the token. On a host that has
+/// already joined, this only calls [`confirm`].
 pub async fn join(
     directory: &Directory,
     masters: &[String],

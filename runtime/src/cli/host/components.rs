@@ -18,9 +18,9 @@ pub(super) struct Host {
     pub(super) directory: PathBuf,
     pub(super) security: Directory,
     pub(super) config: NodeConfig,
-    /// The number of its master, if its certificate is a master's.
+    /// The number of this host's master, if the host has a master's certificate.
     pub(super) id: Option<u32>,
-    /// The list of masters from the last renewal of the host's identity.
+    /// The list of masters that came with the last renewal of the host's identity.
     renewed_with: BTreeMap<u32, String>,
 }
 
@@ -102,8 +102,8 @@ impl Host {
         members
     }
 
-    /// Every address at which a master may be, from both the agent's list and the identity's,
-    /// because either can be newer.
+    /// All known addresses of masters: those in the agent's `masters` file and those in the host's
+    /// identity, because either list can be the newer one.
     pub(super) fn masters(&self) -> Vec<String> {
         let mut addresses: Vec<String> = self.config.address(Role::Master).into_iter().collect();
         for address in self.members().values().chain(self.renewed_with.values()) {
@@ -114,7 +114,8 @@ impl Host {
         addresses
     }
 
-    /// The flags that follow from the host's files. The configuration can replace some of them.
+    /// A component's default flags, derived from the host's files. `node.toml` can override some of
+    /// them.
     fn usual(&self, role: Role) -> Settings {
         let path = |path: &Path| path.display().to_string();
         let ip = self.config.ip.to_string();

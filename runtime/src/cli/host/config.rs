@@ -46,12 +46,12 @@ impl Role {
     pub(in crate::cli) const ALL: [Role; 4] =
         [Role::Master, Role::Agent, Role::Service, Role::Cron];
 
-    /// The name of its subcommand, and of its table.
+    /// The name of the component's subcommand, and of its table in `node.toml`.
     pub(in crate::cli) fn name(self) -> &'static str {
         ["master", "agent", "service", "cron"][self as usize]
     }
 
-    /// The flag for its port, and that flag's default.
+    /// The flag for the component's port, and that flag's default.
     pub(super) fn port(self) -> (&'static str, u16) {
         match self {
             Role::Master => ("port", 5050),
@@ -61,7 +61,7 @@ impl Role {
         }
     }
 
-    /// Its subcommand, which defines its flags.
+    /// The component's subcommand, which defines its flags.
     pub(in crate::cli) fn command(self) -> clap::Command {
         subcommand(self.name())
     }
@@ -217,7 +217,8 @@ pub(super) fn from_toml<T: DeserializeOwned>(text: &str) -> Result<T, String> {
         let start = text.get(..offset).and_then(|before| before.rfind('\n'));
         let line = text[start.map_or(0, |end| end + 1)..].lines().next();
         let why = match error.message() {
-            // Text that was copied from a web page has these, and they are hard to see.
+            // Text that was copied from a web page may contain non-breaking spaces or curly quotes,
+            // which are hard to see.
             _ if line.is_some_and(|line| line.contains(['\u{a0}', '\u{201c}', '\u{2018}'])) => {
                 "this line has a non-breaking space or a curly quote: type it again"
             }
@@ -256,7 +257,8 @@ fn as_text(key: &str, value: &Value) -> Result<String, String> {
         Value::Array(values) => {
             let texts: Result<Vec<String>, String> =
                 values.iter().map(|one| as_text(key, one)).collect();
-            // With a comma, all further attributes would be a part of the first one's value.
+            // Mesos separates attributes and resources with semicolons. With a comma, all further
+            // items would become part of the first item's value.
             let is_of_mesos = ["attributes", "resources"].contains(&key);
             Ok(texts?.join(if is_of_mesos { ";" } else { "," }))
         }
@@ -329,7 +331,7 @@ pub(in crate::cli) fn check(command: &clap::Command, key: &str, value: &str) -> 
 mod tests {
     use super::*;
 
-    /// Hosts have this file, so every later release must read it.
+    /// A `node.toml` as existing hosts have it. Every later release must still read it.
     const STORED: &str = r#"ip = "10.0.0.1"
 
 [master]

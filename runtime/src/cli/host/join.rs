@@ -94,7 +94,8 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     let security = Directory::new(directory.join(SECURITY));
     if let (Some(identity), Some(token)) = (security.identity().map_err(Failure::run)?, &token) {
         fits(&identity, token, &directory).map_err(Failure::usage)?;
-        // A host without a configuration is checked when it joins, below.
+        // Check that the masters still accept this host. A host without a configuration needs no
+        // check here, because it joins below.
         if stored.is_some() {
             let masters = Vec::from_iter(master.clone().into_iter().chain(identity.addresses()));
             wait(directory::confirm(&security, identity, &masters))?;
@@ -139,8 +140,8 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         ],
     };
     drop(lock);
-    // All users of a host can read command lines, so replace this process, whose command line
-    // contains the token.
+    // Replace this process with `tepui start`. Its command line contains the token, and all users
+    // of a host can read command lines.
     let start = Component {
         arguments,
         ..Component::default()

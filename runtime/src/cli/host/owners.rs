@@ -1,6 +1,6 @@
 //! Sets the owners of a host's files as its systemd units require. This runs as root before each
-//! start, so it also covers what root has written since: a rescue, a restore, a run in the
-//! foreground.
+//! start, so it also fixes the files that root has written since the last start, for example in a
+//! rescue, a restore, or a run in the foreground.
 //!
 //! | file | owner |
 //! |---|---|
@@ -73,7 +73,8 @@ fn set(directory: &Path, role: Role, roles: &[Role]) -> io::Result<()> {
     if roles.iter().all(|role| *role == Role::Agent) {
         return Ok(());
     }
-    // A certificate renewal takes this lock too, and gives its files to the directory's owner.
+    // Lock the directory while its owner changes. A certificate renewal takes the same lock, and
+    // assigns its new files to the directory's owner.
     let security = File::open(directory.join(SECURITY))?;
     security.lock()?;
     give(&directory.join(SECURITY), &user)?;
@@ -86,11 +87,12 @@ fn set(directory: &Path, role: Role, roles: &[Role]) -> io::Result<()> {
     Ok(())
 }
 
-/// Creates a directory, and gives it to `user` with all that is in it.
+/// Creates a directory, and makes `user` the owner of it and of all its contents.
 fn give(directory: &Path, user: &User) -> io::Result<()> {
     let mut builder = DirBuilder::new();
     builder.recursive(true).mode(0o700).create(directory)?;
-    // Root may have linked the directory to another disk. Links within it are not followed.
+    // Resolve the path, because root may have replaced the directory with a symlink to another
+    // disk. Symlinks inside the directory are not followed.
     let owner = format!("{}:{}", user.uid, user.gid);
     let directory = directory.canonicalize()?;
     let changed = units::call(

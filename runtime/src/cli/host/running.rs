@@ -95,7 +95,8 @@ async fn watch(
             if ended.is_young() && !is_ready.get() {
                 return Err(ended.failure());
             }
-            // The masters may have changed since its last start.
+            // Rebuild the command line: the masters may have changed since the component's last
+            // start.
             let role = Role::ALL
                 .into_iter()
                 .find(|role| ended.component.is(role.name()));
@@ -226,8 +227,9 @@ async fn become_member(host: &Host) -> Result<(), String> {
 /// Returns an address that leads to the leader, and the leader's list of masters. All masters are
 /// queried at once, because a permanently lost master must not delay its replacement.
 pub(super) async fn leader(host: &Host) -> Result<(String, Masters), String> {
-    // The components renew the certificate, for example after the host was off for a long time, so
-    // load it here. A master that runs in this process has already done so.
+    // Load the certificate here, because the component processes may have renewed it, for example
+    // after the host was off for a long time. Skip this if a master runs in this process, which
+    // loads the certificate itself.
     if security::identity().is_none() {
         host.security.install().map_err(|error| error.to_string())?;
     }

@@ -49,8 +49,8 @@ pub(super) struct SetupFlags {
     /// More DNS names and addresses for this host's certificate: name[,name..].
     #[arg(long, value_delimiter = ',')]
     names: Vec<String>,
-    /// Only set up the host. Start it later with 'tepui start', or with the package 'systemctl
-    /// enable --now tepui.target'.
+    /// Only set up the host. Start it later with 'tepui start' or, if the package is installed,
+    /// with 'systemctl enable --now tepui.target'.
     #[arg(long)]
     pub(super) no_start: bool,
     /// Run in the foreground, even if the package's systemd units are installed.
@@ -192,7 +192,8 @@ impl SetupFlags {
             .components
             .values()
             .flat_map(|all| [all.get("advertise_ip"), all.get("hostname")]);
-        // People open the web UI by the host name of a master.
+        // On a master's host, also include the host name, because people open the web UI under that
+        // name.
         let is_valid = |name: &String| {
             let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-".contains(&byte);
             name.bytes().all(is_allowed) && config.components.contains_key(&Role::Master)
@@ -207,8 +208,8 @@ impl SetupFlags {
     }
 }
 
-/// Checks the values that are mistyped most often. Once they are stored, the command could not be
-/// repeated with corrected values.
+/// Checks the values that are mistyped most often, before they are stored. After that, repeating
+/// the command with corrected values would be refused.
 fn check_early(role: Role, key: &str, value: &str) -> Result<(), String> {
     let error = match (role, key) {
         (Role::Agent, "attributes") => Attributes::parse(value).err(),
@@ -223,7 +224,7 @@ fn check_early(role: Role, key: &str, value: &str) -> Result<(), String> {
     error.map_or(Ok(()), |why| Err(format!("{key}: {why}")))
 }
 
-/// Stores a port that is free in `settings`, and returns a socket that listens there.
+/// Chooses a free port, stores it in `settings`, and returns a socket that listens on it.
 fn choose_port(ip: IpAddr, role: Role, settings: &mut Settings) -> Result<TcpListener, Failure> {
     let (name, (key, usual)) = (role.name(), role.port());
     let given = settings.get(key).and_then(|port| port.parse::<u16>().ok());

@@ -1,5 +1,5 @@
-//! The settings that all masters' hosts of a cluster should have in common. `tepui init` writes
-//! them to `node.toml`, and `tepui join` copies them from the master that it joins.
+//! The settings that should be the same on all master hosts of a cluster. `tepui init` writes them
+//! to `node.toml`, and `tepui join` copies them from the master that it joins.
 
 use super::config::{self, NodeConfig, Role};
 use serde::Deserialize;
@@ -76,7 +76,8 @@ impl MasterFlags {
         for (role, key) in keys() {
             let value = match described.get(&format!("{}.{key}", role.name())) {
                 Some(value) => value,
-                // The master may have got its timeouts as flags or variables.
+                // Fall back to the master's own flags: its timeouts may have been set on the
+                // command line or in the environment, instead of in `node.toml`.
                 None => match self.flags.get(key) {
                     Some(value) if role == Role::Master && !is_default(key, value) => value,
                     _ => continue,
@@ -91,7 +92,7 @@ impl MasterFlags {
     }
 }
 
-/// Whether a host's master has this value also without a line in `node.toml`.
+/// Whether `value` is the default of this master flag, so that `node.toml` needs no line for it.
 fn is_default(key: &str, value: &str) -> bool {
     let defaults = leading::Config::default();
     match key {

@@ -20,7 +20,8 @@ pub(super) const RESTART: &str = "systemctl restart tepui.target";
 /// The users of the units that are not root.
 pub(super) const USERS: [&str; 2] = ["tepui", "tepui-proxy"];
 
-/// How long a command waits for the cluster. Its caller is often a script.
+/// How long a command waits for the host to be ready. The wait is limited, because the caller is
+/// often a script.
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The pause between two checks for a failed unit. It is shorter than the units' `RestartSec`.
@@ -58,7 +59,8 @@ fn is_active(role: Role) -> bool {
     call(Command::new("systemctl").args(["is-active", &unit(role)])).is_ok()
 }
 
-/// Fails if a unit runs in `directory`. The units do not take the lock of that directory.
+/// Fails if a systemd unit is running with `directory`. The directory's lock cannot show this,
+/// because the units do not take it.
 pub(super) fn check_stopped(directory: &Path) -> Result<(), Failure> {
     match exist_for(directory) && Role::ALL.into_iter().any(is_active) {
         true => Err(Failure::usage(format!(
@@ -95,7 +97,8 @@ fn check_running(host: &Host, since: SystemTime) -> Result<(), Failure> {
 /// Enables and starts the units, and returns when the host is ready. Calls `greet` then.
 pub(super) fn run(host: &Host, greet: impl AsyncFnOnce()) -> Result<ExitCode, Failure> {
     let began = SystemTime::now();
-    // An agent that runs already may have registered before its host was revoked.
+    // Check for revocation first. An agent that is already running may have registered before its
+    // host was revoked, and would make the host look ready.
     if is_active(Role::Agent) {
         let check = running::check_not_revoked(host);
         process::block_on(1, async { check.await.map(|()| ExitCode::SUCCESS) })?;

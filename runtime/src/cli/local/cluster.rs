@@ -9,7 +9,8 @@ use tepui_node::http::client;
 use tepui_schedulers::cli::CRON;
 
 /// Makes an agent report its previous tasks as finished, leave the cluster, and exit. This is
-/// needed when its resources change, which an agent with task records rejects.
+/// needed when the agent's resources change, because an agent that still has records of tasks
+/// refuses to start with other resources.
 const CLEAN_UP: &str = "--recover=cleanup";
 
 fn cleans_up(component: &Component) -> bool {
@@ -166,7 +167,8 @@ impl Cluster<'_> {
         }
         for api in &ports.apis {
             let answer = client::get(&format!("{}:{}", self.host, api.port), api.kind.leader).await;
-            // With TEPUI_HTTP_CREDENTIALS in the environment, the scheduler requires them.
+            // Status 401 counts as ready too: if TEPUI_HTTP_CREDENTIALS is set, the scheduler
+            // requires those credentials.
             if !answer.is_ok_and(|answer| matches!(answer.status.as_u16(), 200 | 401)) {
                 return false;
             }

@@ -40,8 +40,9 @@ pub(super) fn prepare(directory: &Path, masters: u16) -> Result<(), Failure> {
     let_tasks_pass(directory).map_err(failed)
 }
 
-/// Tasks of other users than root pass through the directory to their sandboxes and volumes. A
-/// directory that also has other files keeps its permissions, which may protect them.
+/// Lets tasks that do not run as root traverse the directory, to reach their sandboxes and volumes.
+/// If the directory also contains unrelated files, its permissions are left unchanged, because they
+/// may protect those files.
 fn let_tasks_pass(directory: &Path) -> io::Result<()> {
     let mode = directory.metadata()?.permissions().mode();
     if !nix::unistd::geteuid().is_root() || mode & 0o001 != 0 {

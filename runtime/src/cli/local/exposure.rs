@@ -5,7 +5,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use tepui_node::cli::exposure::is_beyond_loopback;
 use tepui_node::cli::{process, report};
 
-/// Warns, and names the addresses of this host if the cluster listens on all of them.
+/// Prints the warning. If the cluster listens on all addresses of this host, also lists those
+/// addresses.
 pub(super) fn announce(ip: IpAddr, port: u16) {
     if !is_beyond_loopback(ip) {
         return;

@@ -6,7 +6,8 @@ use tepui_node::cli::Failure;
 use tepui_node::net::listener::for_many_clients;
 use tepui_schedulers::cli::{CRON, Kind, SERVICE};
 
-/// How many ports are tried to find free ones for the agents. They start after the masters' ports.
+/// How many port numbers are tried in the search for free ports for the agents. The search starts
+/// at the first number after the masters' ports.
 const PORTS_TRIED_MAX: u16 = 2_000;
 
 /// The ports of all nodes.
@@ -74,7 +75,8 @@ pub(super) struct Api {
 }
 
 impl Api {
-    /// Listens on the `given` port. Without one, it is the `usual` port if that is free, else any.
+    /// Listens on the `given` port. If no port is given, listens on the `usual` port if that is
+    /// free, and otherwise on any free port.
     fn listen(
         kind: Kind,
         ip: IpAddr,

@@ -26,8 +26,8 @@ fn command(wanted: &Wanted) -> String {
 }
 
 impl Cluster<'_> {
-    /// Makes the changes one after another: after two at once, a majority of the old masters and a
-    /// majority of the new ones might have no master in common.
+    /// Applies the changes one at a time. If two were applied at once, a majority of the old
+    /// masters and a majority of the new ones might have no master in common.
     pub(super) async fn change(&mut self, changes: Vec<Wanted>) -> Result<(), Failure> {
         self.masters().await?;
         for (done, wanted) in changes.iter().enumerate() {

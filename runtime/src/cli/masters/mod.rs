@@ -196,8 +196,8 @@ async fn ask(command: &Command) -> Result<ExitCode, Failure> {
                     new.id
                 )));
             }
-            // If the new master is a member, this continues an interrupted 'replace', and the old
-            // one may be gone.
+            // Require that the old master is a member, unless this resumes an interrupted
+            // 'replace': the new master is already a member, and the old one was removed.
             let was_removed = known.removed.as_ref().is_none_or(|all| all.contains(old));
             if !has(&known, new.id) || !was_removed {
                 require(&known, *old)?;
@@ -220,8 +220,8 @@ fn has(masters: &Masters, id: u32) -> bool {
     masters.masters.iter().any(|master| master.id == id)
 }
 
-/// Fails if the cluster has no master of this number. It may be mistyped, so it must not count as
-/// removed already.
+/// Fails if the cluster has no master with this number. The number may be a typo, so it must not be
+/// treated as an already removed master.
 fn require(masters: &Masters, id: u32) -> Result<(), Failure> {
     if has(masters, id) {
         return Ok(());
@@ -258,7 +258,7 @@ struct Cluster<'a> {
     addresses: Vec<String>,
 }
 
-/// A request that is repeated to one master until it returns the leader's answer.
+/// A request that is sent to one master repeatedly, until it results in a response from the leader.
 struct Question {
     address: String,
     path: String,
@@ -270,7 +270,8 @@ struct Question {
 #[derive(Default)]
 struct Unanswered {
     why: String,
-    /// The master that gave `why`. Its response explains more than the timeouts of the others.
+    /// The master whose response is the source of `why`. An actual response is more informative
+    /// than the timeouts of other masters.
     by: Option<String>,
 }
 

@@ -1,26 +1,29 @@
-//! Reports tests that cannot run on this host. The program of this package, `cargo tests`, runs the
-//! tests of the workspace and lists these reports at its end.
+//! Reports tests that cannot run on this host. This package also provides `cargo tests`, which runs
+//! the workspace's tests and lists the skipped ones at the end.
 
 use std::fmt::Display;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io, thread};
 
-/// Begins the line that [`skip`] prints. The test's name, `: ` and the reason follow.
+/// The prefix of the line that [`skip`] prints. It is followed by the test's name, `: ` and the
+/// reason.
 pub const SKIPPED: &str = "SKIPPED ";
 
-/// The reasons that are accepted even with `TEPUI_REQUIRE_ALL`, relative to the workspace.
+/// The file that lists the skip reasons that are accepted even with `TEPUI_REQUIRE_ALL`. The path
+/// is relative to the workspace.
 const ALLOWED: &str = ".ci/allowed-skips";
 
-/// Reports that the calling test, or a part of it, cannot run. The reason names what is missing.
+/// Reports that the calling test, or a part of it, cannot run. The reason says what is missing.
 ///
 /// # Panics
-/// If `TEPUI_REQUIRE_ALL` is set, unless `.ci/allowed-skips` has a part of the reason as a line.
+/// If `TEPUI_REQUIRE_ALL` is set, unless the reason contains one of the lines in
+/// `.ci/allowed-skips`.
 #[track_caller]
 pub fn skip(reason: impl Display) {
     let reason = reason.to_string().replace('\n', " ");
     if env::var_os("TEPUI_REQUIRE_ALL").is_some_and(|value| !value.is_empty()) {
-        // Without a readable list, nothing is allowed.
+        // If the list cannot be read, no skip is allowed.
         let allowed = fs::read_to_string(workspace().join(ALLOWED)).unwrap_or_default();
         assert!(
             entries(&allowed).any(|entry| reason.contains(entry)),
@@ -30,7 +33,8 @@ pub fn skip(reason: impl Display) {
     }
     let thread = thread::current();
     let line = format!("{SKIPPED}{}: {reason}\n", thread.name().unwrap_or("a test"));
-    // `cargo test` hides what a passing test prints with `eprintln!`, but not this.
+    // Write to stderr directly, because `cargo test` captures what a passing test prints with
+    // `eprintln!`.
     let written = io::stderr().write_all(line.as_bytes());
     written.expect("a skip that is not reported would count as a pass");
 }

@@ -32,7 +32,8 @@ pub enum Needs {
 }
 
 impl Needs {
-    /// The needs of a test program, by its package's directory in the workspace and by its name.
+    /// Determines what a test program requires from the host, based on its package's directory and
+    /// its name.
     pub fn of(directory: &Path, program: &str) -> Needs {
         let is_in = |parent: &str, names: &[&str]| {
             let below = directory.strip_prefix(parent);
@@ -53,7 +54,7 @@ impl Needs {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Request {
     pub kind: Option<Needs>,
-    /// Empty for all packages.
+    /// The packages to test. Empty means all packages.
     pub packages: Vec<String>,
     pub filter: String,
     pub jobs: Option<NonZero<usize>>,

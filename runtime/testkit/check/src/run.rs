@@ -1,7 +1,8 @@
-//! Runs each test in a process of its own.
+//! Runs each test in its own process.
 //!
-//! Tests that start processes mostly wait, and fail if a master misses its lease. So they have the
-//! normal priority, and pure tests run beside them at the lowest, in the time that is left.
+//! Tests that start processes spend most of their time waiting, but fail if a master is delayed
+//! past its lease, so they run at normal priority. Pure tests, which start no processes, run
+//! alongside them at the lowest priority and use the remaining CPU time.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
@@ -14,18 +15,19 @@ use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 use std::{env, thread};
 
-/// Only pure tests run beside these two. The first needs the cores for a busy leader's heartbeats,
-/// and the second takes the cores from all other tests.
+/// These two tests run alone, apart from pure tests. The first needs free cores for a busy leader's
+/// heartbeats, and the second would starve all other tests of CPU.
 const ALONE: [&str; 2] = ["no_client_can_depose_the_leader", "a_fork_bomb_is_ended"];
 
 /// A test that runs for longer is killed. The slowest needs a few minutes on a busy host.
 const TIME_MAX: Duration = Duration::from_secs(20 * 60);
 
-/// The default limit for tests that are not pure. Each can be a cluster of ten processes.
+/// The default number of concurrent tests that start processes. Each can run a cluster of ten
+/// processes.
 const JOBS_MAX: usize = 8;
 
 pub struct Test {
-    /// The package, and the name in its program.
+    /// The test's package, followed by its name within its test program.
     pub name: String,
     pub command: Command,
     pub is_pure: bool,
@@ -63,8 +65,9 @@ pub fn command(niceness: u8, program: &Path) -> Command {
         command = Command::new("nice");
         command.args(["-n", &niceness.to_string()]).arg(program);
     }
-    // `cargo run` has set these for this package. Build scripts such as ring's run again whenever
-    // they change, so `cargo tests` and `cargo test` would undo each other's builds.
+    // Remove the variables that `cargo run` set for this package. Build scripts such as ring's
+    // rerun whenever these change, so `cargo tests` and `cargo test` would invalidate each other's
+    // builds.
     for (name, _) in env::vars_os() {
         let text = name.to_string_lossy();
         if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
@@ -84,7 +87,8 @@ struct Started {
 
 impl Started {
     fn new(mut test: Test, log: PathBuf) -> io::Result<Started> {
-        // A pipe would stay open for as long as any process that the test has left behind.
+        // Write the output to a file. A pipe would stay open until every process that the test left
+        // behind has exited.
         let file = File::create(&log)?;
         let child = test
             .command
@@ -138,7 +142,7 @@ impl Started {
 /// Tests that share a limit for how many run at the same time.
 struct Lane {
     waiting: VecDeque<Test>,
-    /// The oldest is first.
+    /// The running tests, oldest first.
     started: Vec<Started>,
     limit: usize,
 }
@@ -169,7 +173,8 @@ impl Lane {
     }
 }
 
-/// Runs all tests. `directory` keeps the output of those that fail, and the times for the next run.
+/// Runs all tests. `directory` stores the output of failed tests, and each test's duration for
+/// ordering the next run.
 pub fn all(
     mut tests: Vec<Test>,
     jobs: Option<NonZero<usize>>,
@@ -180,7 +185,8 @@ pub fn all(
     let mut times: BTreeMap<&str, u64> = kept
         .filter_map(|(seconds, name)| Some((name, seconds.parse().ok()?)))
         .collect();
-    // A slow test that starts last would run alone while the other cores are idle.
+    // Start the slowest tests first. A slow test that started last would run alone while the other
+    // cores were idle.
     tests.sort_by_key(|test| Reverse((is_alone(&test.name), times.get(&*test.name).copied())));
 
     let cores = thread::available_parallelism().map_or(1, usize::from);
@@ -242,7 +248,8 @@ fn drive(mut lanes: [Lane; 2], directory: &Path) -> io::Result<Vec<Outcome>> {
                 outcomes.len(),
                 oldest.map_or("", |oldest| &oldest.test.name)
             );
-            // A line that wraps in the terminal could not be erased.
+            // Truncate the progress line on a terminal, because a line that wraps could not be
+            // erased.
             let width = if is_terminal { 79 } else { 200 };
             eprint!("{erase}{line:.width$}{end}");
         }

@@ -1,4 +1,4 @@
-//! The end of a run's output.
+//! The summary that is printed at the end of a run.
 
 use crate::run::{Failure, Outcome};
 use std::cmp::Reverse;
@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const SLOWEST: usize = 10;
 
-/// How much of a failed test's output is shown, and of how many tests. The rest is in files.
+/// The maximum number of output lines shown per failed test, and of failed tests whose output is
+/// shown. The full output is in files.
 const OUTPUT_LINES_MAX: usize = 30;
 const LINE_CHARS_MAX: usize = 400;
 const OUTPUTS_MAX: usize = 20;
@@ -78,7 +79,7 @@ fn excerpt(failure: &Failure) -> Vec<String> {
     shown.chain([whole]).collect()
 }
 
-/// The tests by the reasons of their skips.
+/// Groups the skipped tests by reason.
 fn reasons(outcomes: &[Outcome]) -> BTreeMap<&str, BTreeSet<&str>> {
     let mut reasons: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for outcome in outcomes.iter().filter(|outcome| outcome.failure.is_none()) {

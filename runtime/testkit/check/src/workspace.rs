@@ -10,7 +10,8 @@ use std::{env, fs};
 /// features and are built only once.
 const FEATURES: &str = "tepui-features";
 
-/// The build yields to the user's other programs, but not to the lints of `.ci/run`.
+/// The build runs at a lower priority than the user's other programs, but not lower than the lints
+/// in `.ci/run`.
 const BUILD_NICENESS: u8 = 10;
 
 /// The script that leaves unit tests unoptimised.
@@ -60,7 +61,7 @@ impl Workspace {
         })
     }
 
-    /// The packages that can have tests of the request.
+    /// Selects the packages that can contain the requested tests.
     pub fn select(&self, request: &Request) -> Result<Vec<&Package>, String> {
         let mut selected = Vec::new();
         for name in &request.packages {
@@ -104,11 +105,13 @@ impl Workspace {
 
     /// Builds the test programs, and the examples, which some tests start.
     pub fn build(&self, packages: &[&Package]) -> Result<Vec<Program>, String> {
-        // With `cargo test`, these flags would build the examples as test programs.
+        // Use `cargo build`, because `cargo test` with these flags would build the examples as test
+        // programs.
         let words = "build --profile test --tests --examples \
                      --message-format json-render-diagnostics";
         let mut build = self.cargo_for(BUILD_NICENESS, words, packages);
-        // The user's own wrapper, such as a cache, saves more.
+        // Keep the user's own compiler wrapper if there is one, such as a cache, since it saves
+        // more time than this script does.
         if env::var_os("RUSTC_WRAPPER").is_none() {
             build.env("RUSTC_WRAPPER", COMPILE);
         }
@@ -215,8 +218,9 @@ fn output(command: &mut Command) -> Result<String, String> {
     }
 }
 
-// Cargo's messages are JSON. A parser as a dependency would be built twice, with other features,
-// before the first test is. Quotes within strings are escaped, so a search for keys is exact.
+// Cargo's messages are JSON, but are searched as plain text. A JSON parser dependency would be
+// built twice, with different features, before the first test could be built. Searching for keys is
+// exact, because quotes within strings are escaped.
 
 fn is_test_program(message: &str) -> bool {
     let profile = message

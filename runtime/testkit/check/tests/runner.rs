@@ -58,7 +58,8 @@ fn run(directory: &Path, words: &str, require_all: &str, status: i32, parts: &[&
         .output()
         .unwrap();
     let output = String::from_utf8([ran.stderr, ran.stdout].concat()).unwrap();
-    // A failure must not look like a skip of this test.
+    // Remove the skip marker from the output. If an assertion below prints it, this test must not
+    // be counted as skipped.
     let output = output.replace(tepui_check::SKIPPED, "");
     assert_eq!(ran.status.code(), Some(status), "{output}");
     for part in parts {

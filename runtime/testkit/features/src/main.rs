@@ -1,7 +1,8 @@
-//! Only the manifest of this package matters.
+//! Only this package's manifest matters.
 //!
-//! Cargo gives a dependency the features that the selected packages need, so each selection would
-//! build tokio, serde and all above them again. `cargo tests` always selects this package too. Its
-//! manifest leads to all features of the workspace, but it has no tests, so nothing of it is built.
+//! Cargo enables only the dependency features that the selected packages need, so each different
+//! selection would rebuild tokio, serde and everything that depends on them. To avoid that, `cargo
+//! tests` always selects this package too. Its manifest pulls in all features used in the
+//! workspace, but it has no tests, so the package itself is never built.
 
 fn main() {}

@@ -14,7 +14,8 @@ const REDIRECTS_MAX: usize = 5;
 /// Sends requests to nodes, wherever they run, and follows redirects.
 #[derive(Clone, Debug)]
 pub struct Client {
-    /// The namespace in which connections start; `None` for that of this process.
+    /// The network namespace from which connections are made. `None` means this process's own
+    /// namespace.
     pub from: Option<Namespace>,
     /// The timeout for each read and write.
     pub timeout: Duration,
@@ -129,7 +130,7 @@ impl Api {
 
     /// Waits until the JSON at `path` satisfies `holds`, and returns it.
     pub fn until(&self, path: &str, what: &str, mut holds: impl FnMut(&Value) -> bool) -> Value {
-        /// Shows the last response if the wait fails.
+        /// Prints the last response if the wait times out.
         struct Last(Response);
         impl Drop for Last {
             fn drop(&mut self) {
@@ -145,7 +146,7 @@ impl Api {
                 .then(|| last.0.json())
                 .filter(|json| holds(json));
             if found.is_none() {
-                // Large lists are expensive, and the server has other work.
+                // Poll slowly, because large lists are expensive and the server has other work.
                 std::thread::sleep(Duration::from_millis(40));
             }
             found

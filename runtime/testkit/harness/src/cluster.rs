@@ -69,7 +69,8 @@ impl Cluster {
     /// When a process cannot be started.
     pub fn start(plan: Plan) -> io::Result<Cluster> {
         let ports = free_ports(plan.masters + plan.agents)?;
-        // No agent has a certificate for the address of a master.
+        // In a secure cluster, give each node its own IP address, so that no agent's certificate is
+        // valid for a master's address.
         let host = |number: usize| plan.secure.map_or(1, |_| number);
         let addresses: Vec<String> = (1..)
             .zip(ports)
@@ -187,10 +188,10 @@ impl Cluster {
         self.work_dir(scheduler)
     }
 
-    /// Starts a node that does not run, with the same flags as before.
+    /// Restarts a stopped node with the same flags as before.
     ///
     /// # Errors
-    /// When the host refuses.
+    /// If the process cannot be started.
     pub fn restart(&mut self, index: usize) -> io::Result<()> {
         assert!(self.pid(index).is_none(), "{} runs", self.name(index));
         let network = self.network.as_ref();
@@ -371,7 +372,8 @@ impl Drop for Cluster {
     }
 }
 
-/// The binary in a process group of its own, so that Ctrl-C reaches only this program.
+/// Builds a command that runs the binary in its own process group, so that Ctrl-C reaches only this
+/// program.
 fn command(plan: &Plan, role: &str) -> Command {
     let mut command = Command::new(&plan.binary);
     command.arg0("tepui").arg(role).process_group(0);

@@ -1,9 +1,9 @@
-//! Makes sure that nothing outlives a program. The program runs in its own process and mount
-//! namespaces. When their first process exits, the kernel kills all others and removes all mounts,
-//! whatever happened to the program.
+//! Ensures that no process or mount outlives a program. The program runs in its own PID and mount
+//! namespaces. When the first process in them exits, the kernel kills all others and removes all
+//! mounts, whatever happened to the program.
 //!
-//! The program runs as three processes: the one that was started waits, the first one within the
-//! namespaces reaps orphans, and its child does the work.
+//! The program runs as three processes: the original process only waits, the first process inside
+//! the namespaces reaps orphans, and its child does the work.
 
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
@@ -102,13 +102,15 @@ fn run_and_wait(stage: &str, directory: Option<&Path>) -> io::Result<ExitCode> {
         let child = command.args(env::args_os().skip(1)).env(STAGE, stage);
         child.envs(directory.map(|directory| (DIRECTORY, directory)));
         let child = Pid::from_raw(child.spawn()?.id().cast_signed());
-        // This process must outlive its terminal to remove the directory. The handlers are
-        // installed after the child's start, so that it still inherits what `nohup` has set.
+        // Ignore SIGHUP and SIGQUIT, because this process must outlive its terminal to remove the
+        // directory. Install the handlers after starting the child, so that the child still
+        // inherits any setting from `nohup`.
         let outlive = |kind| directory.map(|_| signal(kind)).transpose();
         let _handlers = (outlive(SignalKind::hangup())?, outlive(SignalKind::quit())?);
         loop {
             tokio::select! {
-                // A program that handles signals would treat a forwarded SIGINT as a second Ctrl-C.
+                // Forward SIGINT only to a program that has a directory, and so handles no signals
+                // itself. A program that handles signals would treat it as a second Ctrl-C.
                 _ = interrupt.recv() => if directory.is_some() {
                     let _ = kill(child, Signal::SIGINT);
                 },

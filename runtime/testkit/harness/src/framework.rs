@@ -89,7 +89,8 @@ impl Subscription {
         read_record(&mut self.reader)
     }
 
-    /// Whether another event may be read from the buffer at once.
+    /// Whether more data is already buffered, so that the next event can probably be read without
+    /// waiting.
     #[must_use]
     pub fn has_more(&self) -> bool {
         !self.reader.buffer().is_empty()
@@ -101,7 +102,7 @@ impl Subscription {
     }
 }
 
-/// A connection for calls. Many calls are sent at once.
+/// A connection for calls, on which many calls can be pipelined.
 #[derive(Debug)]
 pub struct Calls {
     endpoint: Endpoint,
@@ -124,7 +125,8 @@ impl Calls {
         self.receive(calls)
     }
 
-    /// Sends all these calls. [`Calls::receive`] must follow with the same ones.
+    /// Sends all these calls without waiting for responses. Call [`Calls::receive`] with the same
+    /// calls afterwards.
     pub fn send<'a>(&mut self, calls: impl IntoIterator<Item = &'a Vec<u8>>) -> io::Result<()> {
         self.out.clear();
         for call in calls {
@@ -156,7 +158,8 @@ pub fn amount(name: &str, value: f64) -> Value {
     json!({ "name": name, "type": "SCALAR", "scalar": { "value": value } })
 }
 
-/// The part of the call that acknowledges a status, if the status requires that.
+/// Builds the body of the call that acknowledges a status. Returns `None` if the status needs no
+/// acknowledgement.
 #[must_use]
 pub fn acknowledgement(status: &Value) -> Option<Value> {
     let uuid = status.get("uuid")?;
@@ -239,7 +242,8 @@ impl Framework {
         call.to_string().into_bytes()
     }
 
-    /// Sends a call. `part` is the field that has the name of its type. Fails if it is rejected.
+    /// Sends a call of type `kind`. `part` is the value of the field that is named after that type.
+    /// Fails if the call is rejected.
     pub fn call(&mut self, kind: &str, part: Value) -> io::Result<()> {
         let call = self.encode(kind, part);
         match &mut self.calls {

@@ -1,4 +1,5 @@
-//! Identities for nodes that are started one by one, from `tepui init` and `tepui join`.
+//! Uses `tepui init` and `tepui join` to create certificates for nodes that are then started
+//! individually.
 
 use crate::WAIT_TIMEOUT;
 use crate::client::Client;
@@ -95,7 +96,8 @@ impl Hosts {
             .env("XDG_CONFIG_HOME", &self.directory)
             .stdin(Stdio::null());
         match is_master {
-            // This agent never runs, but its port is checked.
+            // The agent on a master's host is never started, but the command still checks that its
+            // port is free.
             true => command.args([
                 "--port",
                 port,

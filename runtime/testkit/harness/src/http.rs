@@ -1,5 +1,5 @@
-//! HTTP/1.1 with as little code as possible around the socket. It shares no code with the servers,
-//! can send invalid requests, and does not distort a measurement.
+//! A minimal HTTP/1.1 client. It shares no code with the servers, can send invalid requests, and
+//! adds little overhead to measurements.
 
 use crate::identity::{Identity, Socket};
 use serde_json::Value;
@@ -16,7 +16,7 @@ pub const JSON: &str = "application/json";
 /// The headers of a call in JSON.
 pub const IN_JSON: Headers<'static> = &[("Content-Type", JSON), ("Accept", JSON)];
 
-/// A response. The default, with the status 0, stands for a connection that failed.
+/// An HTTP response. The default value, with status 0, represents a failed connection.
 #[derive(Clone, Debug, Default)]
 pub struct Response {
     /// The HTTP status, such as 200 or 503.
@@ -122,8 +122,9 @@ pub fn append_chunk(from: &mut dyn BufRead, to: &mut Vec<u8>) -> io::Result<bool
     Ok(length > 0)
 }
 
-/// The next record of a stream of events. Fails at the end of the stream, and with `InvalidData`
-/// unless the record has a chunk of its own: some clients of Mesos depend on that.
+/// Reads the next record of an event stream. Fails at the end of the stream. Also fails, with
+/// `InvalidData`, unless the record fills exactly one HTTP chunk, because some Mesos clients depend
+/// on that.
 pub fn read_record(from: &mut dyn BufRead) -> io::Result<Vec<u8>> {
     let mut chunk = Vec::new();
     if !append_chunk(from, &mut chunk)? {
@@ -221,7 +222,8 @@ impl Connection {
     /// Sends a request, and does not wait for the response.
     pub fn send(&mut self, method: &str, path: &str, headers: Headers<'_>, body: &[u8]) {
         let head = self.head(method, path, headers, Some(body.len()));
-        // A server may respond and close before all is sent. Reading shows what has happened.
+        // Ignore write errors, because a server may respond and close the connection before the
+        // whole request is sent. Reading the response shows what happened.
         let _ = self.write_all(&[head.as_bytes(), body].concat());
     }
 

@@ -27,7 +27,8 @@ impl std::fmt::Debug for Identity {
 }
 
 impl Identity {
-    /// Uses TLS and trusts `authorities`. `own` is a chain and its key. All are in PEM.
+    /// Creates a client that uses TLS and trusts the CAs in `authorities`. `own` is an optional
+    /// client certificate chain and its key. All are in PEM format.
     pub fn tls(authorities: &str, own: Option<(&str, &str)>) -> io::Result<Identity> {
         let certificates = |pem: &str| {
             let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
@@ -35,7 +36,8 @@ impl Identity {
         };
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(certificates(authorities)?);
-        // Deprecated for its lack of post-quantum algorithms, which the servers lack too.
+        // This provider is deprecated because it lacks post-quantum algorithms. That does not
+        // matter here, since the servers do not support them either.
         #[allow(deprecated)]
         let mut provider = rustls::crypto::ring::default_provider();
         // Use the key exchange that curl and browsers choose.
@@ -60,7 +62,8 @@ impl Identity {
         })
     }
 
-    /// The same client, with this value of `Authorization` in each request that has no other.
+    /// Returns a copy of this client that sends `value` as the `Authorization` header, unless a
+    /// request sets its own.
     #[must_use]
     pub fn authorized(&self, value: &str) -> Identity {
         Identity {
@@ -127,9 +130,9 @@ impl Identity {
 /// A connection with or without TLS.
 #[derive(Debug)]
 pub enum Socket {
-    /// Without TLS.
+    /// A connection without TLS.
     Plain(TcpStream),
-    /// After the handshake.
+    /// A TLS connection whose handshake is complete.
     Tls(Box<StreamOwned<ClientConnection, TcpStream>>),
 }
 

@@ -57,7 +57,7 @@ pub enum Event {
 /// One line of a ledger.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// When, in microseconds since 1970 on this host's clock.
+    /// The time of the event, in microseconds since 1970 on this host's clock.
     pub at: u64,
     /// What happened.
     pub event: Event,
@@ -159,7 +159,7 @@ impl Task {
 pub struct Tasks {
     /// The tasks, by their ids.
     pub all: BTreeMap<String, Task>,
-    /// Descriptions of errors: states that may not follow each other, and launches that reuse an
+    /// Descriptions of the errors found: invalid state transitions, and launches that reuse a task
     /// id.
     pub wrong: Vec<String>,
 }

@@ -1,7 +1,7 @@
 //! Starts the binary and drives it from outside, through its flags, its ports and its files.
 //!
-//! `tepui measure` is built on this package, so it is part of the binary. What only tests and
-//! reports use belongs in `tepui-testkit`, which offers these modules too.
+//! `tepui measure` is built on this package, so the package is part of the binary. Code that only
+//! tests and reports use belongs in `tepui-testkit`, which re-exports these modules.
 
 pub mod client;
 pub mod cluster;

@@ -1,9 +1,9 @@
-//! Network namespaces, one for each node, joined by a bridge in a namespace of its own. Packets
-//! between two nodes can be dropped silently, in one direction or in both.
+//! Network namespaces, one per node, joined by a bridge in a separate namespace called the hub.
+//! Packets between two nodes can be dropped silently, in one direction or in both.
 //!
-//! Nothing of it is visible outside: the namespaces have no names, and the kernel removes them
-//! with the last process and the last open file that refer to them. It needs root (or a user
-//! namespace in which the caller is root) and `ip` of iproute2; packet loss needs `nft` as well.
+//! None of this is visible to the host: the namespaces have no names, and the kernel removes them
+//! once no process or open file refers to them. This module needs root (or a user namespace in
+//! which the caller is root) and iproute2's `ip`. Random packet loss also needs `nft`.
 
 use nix::sched::{CloneFlags, setns, unshare};
 use std::collections::BTreeMap;
@@ -96,7 +96,8 @@ impl Namespace {
 pub struct Network {
     hub: Namespace,
     nodes: Vec<Namespace>,
-    /// For each pair of nodes, how many faults drop the packets from the first to the second.
+    /// For each ordered pair of nodes, the number of active cuts that drop packets from the first
+    /// node to the second.
     cuts: BTreeMap<(usize, usize), u32>,
 }
 

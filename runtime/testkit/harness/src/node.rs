@@ -1,4 +1,4 @@
-//! The processes of a cluster. Functions that return no error panic instead.
+//! The processes of a cluster. Functions that do not return a `Result` panic on failure.
 
 use crate::client::Api;
 use crate::network::Namespace;
@@ -74,7 +74,8 @@ pub struct Node {
     pub api: Api,
     /// The command that the next start runs.
     pub command: Command,
-    /// The network in which it runs; `None` for that of the calling thread.
+    /// The network namespace in which the node runs. `None` means the namespace of the calling
+    /// thread.
     pub namespace: Option<Namespace>,
     /// Its directory, which need not exist.
     pub work_dir: PathBuf,

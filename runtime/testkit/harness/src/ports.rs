@@ -1,13 +1,14 @@
-//! Free ports for processes that listen only some time after they were chosen.
+//! Finds free ports for processes that start listening only some time later.
 
 use std::io::{self, Read};
 use std::net::{TcpListener, TcpStream};
 
-/// Different ports that are free now, and that the kernel gives to no other process for a minute.
+/// Returns distinct free ports that the kernel will not assign to another process for a minute.
 ///
-/// A port that was only free could go to any other process, before the one that it is meant for
-/// listens. So each port serves a short connection first: while the kernel remembers a connection
-/// that has ended, it does not hand out its port, but a server that names the port may listen.
+/// A port that is merely free could be assigned to another process before its intended user listens
+/// on it. To prevent that, each port first accepts a short connection, which leaves it in
+/// TIME_WAIT. The kernel does not assign such a port automatically, but a server can still bind to
+/// it explicitly.
 ///
 /// # Errors
 /// When there are not enough free ports.
@@ -19,7 +20,8 @@ fn free_port() -> io::Result<u16> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let address = listener.local_addr()?;
     let mut client = TcpStream::connect(address)?;
-    // The kernel remembers the connection at the side that closes it first.
+    // Close the listener's side first, because the side that closes first is the one that enters
+    // TIME_WAIT.
     drop(listener.accept()?);
     client.read_to_end(&mut Vec::new())?;
     Ok(address.port())

@@ -32,7 +32,7 @@ pub struct Options {
     pub binary: PathBuf,
     /// The directory for the nodes' directories and logs.
     pub directory: PathBuf,
-    /// The seed of all containers and kills.
+    /// The random seed that determines all containers and kills.
     pub seed: u64,
     /// How many containers to run.
     pub containers: usize,
@@ -45,7 +45,7 @@ pub struct Options {
 pub struct Outcome {
     /// How many containers there were of each kind.
     pub kinds: BTreeMap<Kind, usize>,
-    /// How many of the Docker containers were launched while Docker Engine was starting again.
+    /// The number of Docker containers that were launched while Docker Engine was restarting.
     pub without_engine: usize,
     /// How many tasks ended in each state.
     pub ends: BTreeMap<String, usize>,
@@ -57,7 +57,7 @@ pub struct Outcome {
     pub seconds: f64,
     /// What was wrong, the most important finding first.
     pub failures: Vec<String>,
-    /// How many of the findings there are of each kind.
+    /// The number of failures of each kind.
     pub failure_kinds: BTreeMap<String, usize>,
 }
 
@@ -68,7 +68,7 @@ impl Outcome {
     }
 }
 
-/// Something to do later.
+/// An action that is scheduled for later.
 #[derive(Clone, Debug)]
 enum Due {
     /// Kill a part of this task's container.
@@ -85,7 +85,7 @@ struct Run<'a> {
     random: Random,
     trials: BTreeMap<String, Trial>,
     live: usize,
-    /// The number of the next draft.
+    /// The sequence number of the next task to generate.
     next: u64,
     due: BTreeMap<(Instant, u64), Due>,
     /// How many kills of the watchdog, the agent and the engine have been due so far.
@@ -93,8 +93,8 @@ struct Run<'a> {
     is_agent_away: bool,
     /// Whether Docker Engine has not answered since it was killed.
     may_lack_engine: bool,
-    /// For each framework, whether its offers may predate the last kill of the agent. That holds
-    /// until a task that it launched since then has run.
+    /// For each of the two frameworks, whether its offers may date from before the agent was last
+    /// killed. This stays true until a task that it launched after the kill has run.
     may_be_stale: [bool; 2],
     outcome: Outcome,
 }
@@ -104,7 +104,7 @@ struct Run<'a> {
 /// # Errors
 /// When this process is not root, or a node does not start.
 pub fn run(options: &Options) -> Result<Outcome, String> {
-    // The namespaces belong to this thread.
+    // Run in a new thread, because entering the namespaces affects the calling thread.
     let options = options.clone();
     let running = std::thread::spawn(move || {
         scene::separate().map_err(|error| format!("cannot separate from the host: {error}"))?;
@@ -221,7 +221,8 @@ impl Run<'_> {
     /// Launches tasks on an offer, unless the limit on tasks is reached.
     fn answer(&mut self, framework: usize, offer: &Value) -> std::io::Result<()> {
         let mut operations = Vec::new();
-        // The resources that one task frees may be offered separately, and are then too few.
+        // Launch only on large offers. The resources freed by one task may be offered separately,
+        // and are too few for the next launch.
         let mut resources = offer["resources"].as_array().into_iter().flatten();
         let is_large = resources
             .any(|item| item["name"] == "cpus" && item["scalar"]["value"].as_f64() > Some(10.0));

@@ -1,4 +1,5 @@
-//! Chooses from a seed what each task consists of, how it ends, and what is killed meanwhile.
+//! Uses a seed to choose each task's properties, how it exits, and which of its processes are
+//! killed while it runs.
 
 use crate::framework::amount;
 use crate::random::Random;
@@ -13,9 +14,9 @@ const GROUP_MAX: u64 = 3;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
-    /// With the files of the host.
+    /// On the host's file system.
     Plain,
-    /// In a group, with the files of the host.
+    /// In a task group, on the host's file system.
     Group,
     /// In an image.
     Image,
@@ -35,11 +36,11 @@ pub enum Victim {
     Program,
     /// Process 1 of the container.
     Init,
-    /// The container's process on the host's side.
+    /// The process that supervises the container from outside it.
     Supervisor,
 }
 
-/// What the host allows.
+/// The container features that this host supports.
 #[derive(Clone, Debug, Default)]
 pub struct Allowed {
     /// The image for tasks. Without it, no task has an image.
@@ -50,7 +51,7 @@ pub struct Allowed {
     pub docker: bool,
 }
 
-/// One task.
+/// The plan for one task.
 #[derive(Clone, Debug)]
 pub struct Draft {
     /// How it is run.
@@ -59,7 +60,7 @@ pub struct Draft {
     lasts: Duration,
     /// Its exit code.
     pub code: u8,
-    /// Whether it leaves a process behind that has a session of its own.
+    /// Whether the task leaves behind a process that runs in its own session.
     hides: bool,
     /// Whether it ignores SIGTERM.
     stubborn: bool,
@@ -68,7 +69,7 @@ pub struct Draft {
     pub strike: Option<(Victim, Duration)>,
 }
 
-/// The tasks that are launched together. Several only in a group.
+/// Generates the tasks for one launch: several for a task group, otherwise one.
 #[must_use]
 pub fn draw((seed, number): (u64, u64), allowed: &Allowed) -> Vec<Draft> {
     let mut random = Random::new(seed, number);
@@ -151,13 +152,14 @@ impl Draft {
 /// The name of the network that tasks join.
 pub const NETWORK: &str = "kills";
 
-/// The file in its sandbox to which a task writes too. Docker Engine may lose output.
+/// The sandbox file in which a task records its progress, in addition to its output. The file is
+/// needed because Docker Engine may lose output.
 pub const PROGRESS: &str = "progress";
 
-/// What a task writes first.
+/// The line that a task writes when it starts.
 pub const BEGUN: &str = "begun";
 
-/// What a task writes last.
+/// The line that a task writes just before it exits.
 pub const DONE: &str = "done";
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The addresses of containers with a network of their own.
 const SUBNET: &str = "10.98.0.";
 
-/// Where the host's plugins for networks are.
+/// The directory of the host's CNI network plugins.
 const PLUGINS: &str = "/usr/lib/cni";
 
 /// The number of the agent in the cluster.
@@ -32,14 +32,14 @@ const AGENT: usize = 1;
 /// The processes, and their files.
 #[derive(Debug)]
 pub struct Scene {
-    /// What the host allows.
+    /// The container features that this host supports.
     pub allowed: Allowed,
     /// The kinds of containers that the host does not allow, with the reason.
     pub left_out: Vec<String>,
     cluster: Option<Cluster>,
     engine: Option<Engine>,
     directory: PathBuf,
-    /// The directory in the host's cgroups.
+    /// The name of this run's directory in the host's cgroup hierarchies.
     groups: String,
     _registry: Option<Registry>,
 }
@@ -54,7 +54,8 @@ pub fn separate() -> io::Result<()> {
     let flags = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
     mount(None::<&str>, "/", None::<&str>, flags, None::<&str>)?;
     fs::create_dir_all("/var/lib/cni")?;
-    // Files of the host's firewall and of the plugins for networks.
+    // Mount empty file systems over the state of the host's firewall and of the CNI plugins, so
+    // that the run does not change it.
     for directory in ["/run", "/var/lib/cni"] {
         mount(
             Some("tmpfs"),
@@ -79,7 +80,8 @@ impl Scene {
     /// # Errors
     /// When the master or the agent does not start.
     pub fn start(binary: &Path, directory: &Path) -> Result<Scene, String> {
-        // The pid would not distinguish runs: each may have a pid namespace of its own.
+        // Use the directory's name, not the pid, to distinguish runs, because each run may have its
+        // own pid namespace.
         let name = directory.file_name().unwrap_or_default().display();
         let mut scene = Scene {
             allowed: Allowed::default(),
@@ -109,7 +111,7 @@ impl Scene {
             masters: 1,
             agents: 1,
             resources: String::from("cpus:100;mem:100000;disk:100000"),
-            // Each launch needs a new offer.
+            // Use a short allocation interval, because each launch needs a new offer.
             master_flags: vec![String::from("--allocation_interval=20ms")],
             agent_flags,
             secure: None,
@@ -262,7 +264,7 @@ impl Scene {
         self.cluster = None;
         until_nothing(|| self.left_of_cluster())?;
         for hierarchy in below("/sys/fs/cgroup") {
-            // Not every hierarchy has the directory.
+            // Ignore errors, because the directory does not exist in every hierarchy.
             let _ = fs::remove_dir(hierarchy.join(&self.groups));
         }
         Ok(())
@@ -280,8 +282,8 @@ impl Scene {
                 .file_name()
                 .and_then(|name| name.to_str())
                 .unwrap_or_default();
-            // Cgroup directories contain files of the kernel, and address directories contain files
-            // of the plugin.
+            // Ignore the files that are always present: the kernel's files in cgroup directories,
+            // and the CNI plugin's own files in address directories.
             match path.starts_with("/sys") {
                 true => path.is_dir(),
                 false => name != "lock" && !name.starts_with("last_reserved"),

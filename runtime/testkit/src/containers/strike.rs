@@ -24,7 +24,7 @@ fn part(pid: u32) -> Option<Victim> {
     Some(match name.trim_end() {
         "tepui-container" => Victim::Supervisor,
         "tepui-init" | "docker-init" => Victim::Init,
-        // This process is about to execute the program.
+        // This process is about to execute the task's program, so it has no role yet.
         "tepui-starter" | "tepui" => return None,
         _ => Victim::Program,
     })

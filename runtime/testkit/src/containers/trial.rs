@@ -3,10 +3,10 @@
 use super::plan::{BEGUN, DONE, Draft, Kind, Victim};
 use std::collections::BTreeSet;
 
-/// What happened to a task while it had not ended.
+/// Something that happened to a task before it reached a terminal state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Event {
-    /// Something of its own container was killed.
+    /// A part of the task's own container was killed.
     Killed(Victim),
     /// It was launched on an offer that may be from before its agent was killed.
     OfferMayBeStale,
@@ -20,7 +20,7 @@ pub enum Event {
     EngineMayBeDown,
 }
 
-/// One task.
+/// The history of one task.
 #[derive(Clone, Debug)]
 pub struct Trial {
     /// What was planned.
@@ -31,7 +31,7 @@ pub struct Trial {
     pub executor: String,
     /// Its agent's id.
     pub agent: String,
-    /// Whether it outlives its agent's process.
+    /// Whether the task's framework uses checkpointing, so that the task survives an agent restart.
     pub checkpoint: bool,
     /// The id of its container, once it runs.
     pub container: Option<String>,
@@ -65,14 +65,15 @@ impl Trial {
         self.events.contains(&event)
     }
 
-    /// Adds a state.
+    /// Records a new state of the task.
     ///
     /// # Errors
-    /// When the task had ended with another one.
+    /// If the task had already reached a different terminal state.
     pub fn note(&mut self, state: &str, message: &str) -> Result<(), String> {
         let previous = self.end().map(str::to_owned);
         self.states.push((state.to_owned(), message.to_owned()));
-        // The master answers a kill in this way if it has dropped the task meanwhile.
+        // The master responds to a kill with TASK_UNKNOWN if it has already dropped the task, so
+        // allow that after TASK_DROPPED.
         let answers_kill = state == "TASK_UNKNOWN" && self.suffered(Event::Killed(Victim::Task));
         match previous {
             Some(previous) if previous == "TASK_DROPPED" && answers_kill => Ok(()),
@@ -81,11 +82,11 @@ impl Trial {
         }
     }
 
-    /// Compares the end of the task with what happened to it. `progress` and `output` are what all
-    /// its runs have written, and `others` are the other tasks of its group.
+    /// Checks the task's terminal state against what happened to it. `progress` and `output` are
+    /// what all its runs have written, and `others` are the other tasks of its group.
     ///
     /// # Errors
-    /// Says what does not fit.
+    /// If they are inconsistent. The message describes how.
     pub fn judge(&self, progress: &str, output: &str, others: &[&Trial]) -> Result<(), String> {
         let has = |word: &str| progress.lines().filter(|line| *line == word).count();
         let begun = has(BEGUN);
@@ -131,7 +132,8 @@ impl Trial {
             "TASK_KILLED" => self.suffered(Event::Killed(Victim::Task)) || in_bad_group,
             // The agent may never have received the task, or the task may have died with the agent.
             "TASK_LOST" | "TASK_DROPPED" | "TASK_GONE" => {
-                // The second message means that the master had not noticed the kill yet.
+                // A launch on a stale offer is refused by the master or, if the master has not yet
+                // noticed that the agent was killed, by the restarted agent.
                 let is_refused = message.starts_with("Task launched with invalid offers")
                     || message == "the agent does not know the task";
                 let is_stale = self.suffered(Event::OfferMayBeStale) && is_refused && begun == 0;

@@ -13,7 +13,7 @@ const WATCHDOG_EVERY: usize = 90;
 const AGENT_EVERY: usize = 130;
 const ENGINE_EVERY: usize = 270;
 
-/// The longest time without an agent, in ms.
+/// The maximum time that the agent stays down after it is killed, in ms.
 const AWAY_MAX: u64 = 500;
 
 impl Run<'_> {

@@ -129,8 +129,8 @@ fn usage(scene: &Scene, usages: &mut Usages) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Kills the leader as often as there are masters, and compares what each leader returns with the
-/// acknowledged writes. This finds masters whose logs differ.
+/// Kills the current leader once for each master, and compares what each new leader returns with
+/// the acknowledged writes. This detects masters whose logs have diverged.
 ///
 /// # Errors
 /// The first wrong value.
@@ -157,7 +157,7 @@ pub async fn at_the_end(scene: &mut Scene, written: &Written) -> Result<(), Fail
 }
 
 /// Replays the flight recordings in these work directories, and adds the results to `answers`.
-/// Nodes on small disks have none, because the recorder leaves that space to the journal.
+/// Nodes on small disks have no recording, because the recorder leaves the space to the journal.
 ///
 /// # Errors
 /// The first recording that does not replay with identical effects.

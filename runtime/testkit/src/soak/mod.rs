@@ -44,7 +44,7 @@ pub struct Options {
     pub masters: usize,
     /// How many agents.
     pub agents: usize,
-    /// How many tasks run from the beginning to the end.
+    /// The number of long-running tasks, which must run for the whole test.
     pub services: usize,
     /// How many operators write to the registry at once.
     pub writers: usize,
@@ -113,7 +113,8 @@ pub async fn run(options: &Options, tell: &mut dyn FnMut(&Seen)) -> Result<Outco
     let addresses = scene.cluster.masters();
     let client = scene.cluster.client();
     let writers = Writers::start(client, &addresses, options.writers, options.seed);
-    // On a busy host, starting the cluster could use up all of a short test's time.
+    // Start the clock only now. On a busy host, starting the cluster could use up all the time of a
+    // short test.
     let mut round = options.first_round;
     let start = Instant::now();
     while start.elapsed() < options.time && !options.stop.load(Ordering::Relaxed) {
@@ -220,9 +221,9 @@ impl Round<'_> {
         Ok(seen)
     }
 
-    /// Begins and ends the faults of this round. If the leader fails, other masters can take over,
-    /// so the recovery is measured from the beginning of the fault. Otherwise it is measured from
-    /// the end of the first fault.
+    /// Begins and ends the faults of this round. If the leader fails, another master can take over
+    /// while the fault lasts, so the recovery is measured from the start of the fault. Otherwise it
+    /// is measured from the end of the first fault.
     async fn perform(
         &mut self,
         faults: &[Fault],
@@ -257,8 +258,8 @@ impl Round<'_> {
                         && let Some(begun) = &now
                         && let Some(count_from) = count_from.take()
                     {
-                        // In a round with several faults, no recovery is measured, and the receiver
-                        // no longer exists.
+                        // Ignore errors: in a round with several faults, recovery is not measured,
+                        // so the receiver was dropped.
                         let _ = count_from.send(Lost {
                             leader: true,
                             nodes: begun.nodes.clone(),

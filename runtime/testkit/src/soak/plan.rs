@@ -82,9 +82,9 @@ const fn kind(target: Target, way: Way, share: u64, millis: (u64, u64)) -> Kind 
     }
 }
 
-/// All kinds of faults. Agents return before they are marked unreachable (after 75 s, see
-/// `agent_ping_timeout` and `max_agent_ping_timeouts`), and schedulers before their failover
-/// timeout.
+/// All kinds of faults. Their durations are short enough that agents return before they are marked
+/// unreachable (after 75 s, see `agent_ping_timeout` and `max_agent_ping_timeouts`), and schedulers
+/// before their failover timeout.
 const KINDS: [Kind; 24] = [
     kind(Target::Leader, Way::Killed, 4, (0, 6_000)),
     kind(Target::Leader, Way::Paused, 3, (200, 15_000)),
@@ -182,14 +182,14 @@ impl Allowed {
     }
 }
 
-/// **What a cluster promises to survive.** Only such faults happen together:
+/// **What a cluster promises to survive.** Faults are combined only within these limits:
 ///
-/// - Fewer than half of the masters fail at a time. A master that failed counts until it has caught
-///   up with the others, which the next round waits for.
-/// - All masters may end at once, if their disks remain as they are and no other fault hits a
-///   master in the same round.
+/// - Fewer than half of the masters fail at a time. A master counts as failed until it has caught
+///   up with the others, and the next round waits for that.
+/// - All masters may be killed at once, if their disks stay intact and no other fault hits a master
+///   in the same round.
 /// - All agents and schedulers may fail at once, but they return in time, with their disks.
-/// - No node has two faults at once: that would only be the worse of the two.
+/// - No node has two faults at once, since that would be equivalent to the worse of the two.
 #[must_use]
 pub fn survivable(faults: &[Fault], masters: usize) -> bool {
     let impaired = faults.iter().filter(|fault| fault.impairs_master()).count();
@@ -217,8 +217,8 @@ pub fn kinds() -> Vec<String> {
 }
 
 /// Draws the faults of one round. The result depends only on the seed, the round, the size of the
-/// cluster and what the host allows. If `only` lists kinds of faults, it is one fault of these
-/// kinds.
+/// cluster and what the host allows. If `only` is not empty, draws a single fault of one of the
+/// kinds that it lists.
 #[must_use]
 pub fn draw(
     (seed, round): (u64, u64),
@@ -242,8 +242,8 @@ pub fn draw(
         .flat_map(|kind| std::iter::repeat_n(kind, kind.share as usize))
         .collect();
     let mut faults = Vec::new();
-    // If the cluster need not survive a fault together with the earlier ones, the fault is dropped.
-    // The first one is always kept.
+    // Drop a fault if the cluster is not required to survive it in combination with the faults
+    // drawn before it. The first fault is always kept.
     for _ in 0..wanted {
         let kind = random.pick(&kinds);
         let (least, most) = kind.millis;

@@ -19,15 +19,15 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long each part of the recovery took, in milliseconds; `None` if it did not happen.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct Recovery {
-    /// Until another master led.
+    /// The time until another master became the leader.
     pub leader_ms: Option<f64>,
-    /// Until the scheduler received an offer.
+    /// The time until the scheduler received an offer.
     pub offer_ms: Option<f64>,
-    /// Until a leader reported that all agents are registered and all tasks run.
+    /// The time until a leader reported that all agents are registered and all tasks are running.
     pub tasks_ms: Option<f64>,
 }
 
-/// What a fault has taken from the cluster when a recovery begins.
+/// The effect that a fault has on the cluster when the recovery measurement begins.
 #[derive(Clone, Debug, Default)]
 pub struct Lost {
     /// Whether the fault leaves the cluster without a leader.
@@ -49,7 +49,7 @@ pub struct Watch<'a> {
     pub agents: usize,
     /// How many tasks must run.
     pub tasks: usize,
-    /// The ledger of the scheduler whose tasks run until the end.
+    /// The ledger of the scheduler that runs the long-running tasks.
     pub ledger: &'a Path,
 }
 

@@ -27,7 +27,7 @@ const LOSS_PERCENT: u8 = 33;
 pub struct Scene {
     /// The processes.
     pub cluster: Cluster,
-    /// The scheduler whose tasks run until the end.
+    /// The index of the scheduler whose tasks run for the whole test.
     pub services: usize,
     /// The scheduler whose tasks run for one second each.
     pub jobs: usize,
@@ -76,7 +76,8 @@ impl Scene {
         let disks = disks.unwrap_or_default();
         let (mut cluster, cuts) = match Cluster::start_apart(plan.clone()) {
             Ok(cluster) => (cluster, true),
-            // The namespaces exist, so a secure cluster has failed for another reason.
+            // The directory exists, so the namespaces were created and the secure cluster failed
+            // for another reason. Do not fall back to running without namespaces.
             Err(error) if directory.join("host-1").exists() => return Err(error),
             Err(_) => (Cluster::start(plan)?, false),
         };

@@ -63,7 +63,7 @@ impl Launched {
 /// All tasks of a soak.
 #[derive(Debug)]
 pub struct Work {
-    /// The tasks that run until the end.
+    /// The long-running tasks, which run for the whole test.
     pub services: Launched,
     /// The tasks that run for a second.
     pub jobs: Launched,
@@ -71,11 +71,11 @@ pub struct Work {
 }
 
 impl Work {
-    /// Waits until the cluster has a leader and all agents, and until the tasks run that run until
-    /// the end.
+    /// Waits until the cluster has a leader, all agents are registered, and the long-running tasks
+    /// are running.
     ///
     /// # Errors
-    /// When they do not run in time.
+    /// When they are not running in time.
     pub async fn start(scene: &mut Scene, options: &Options) -> Result<Work, String> {
         let (leader, _) = scene.cluster.wait_for_leader(WAIT_TIMEOUT).await?;
         scene.cluster.wait_for_agents(leader, WAIT_TIMEOUT).await?;
@@ -174,8 +174,8 @@ impl Work {
                 let fine = match task.end.as_deref() {
                     // A service never finishes.
                     Some("TASK_FINISHED") => directory == "jobs" && wrote == whole,
-                    // According to the master, the launch was lost. So the task must never have
-                    // run, because the scheduler may launch it again.
+                    // The master reported the launch as lost. The task must then never have run,
+                    // because the scheduler is free to launch it again.
                     Some("TASK_DROPPED" | "TASK_GONE" | "TASK_LOST" | "TASK_UNKNOWN") => {
                         wrote.is_empty()
                     }

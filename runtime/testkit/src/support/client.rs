@@ -1,4 +1,4 @@
-//! Requests whose responses are read piece by piece. A connection that fails is a panic.
+//! HTTP requests whose responses are read incrementally. A failed connection causes a panic.
 
 use super::WAIT_TIMEOUT;
 use crate::http::{self, Connection, Headers, IN_JSON, Response};
@@ -14,7 +14,7 @@ pub struct Exchange {
     pub status: u16,
     response: Response,
     connection: Connection,
-    /// The start of a record whose end was not read yet.
+    /// The buffered start of a record that has not been read completely.
     records: Vec<u8>,
 }
 

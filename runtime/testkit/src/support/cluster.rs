@@ -22,7 +22,8 @@ pub struct Cluster {
     pub masters: Vec<Node>,
     /// More flags of the masters that [`Cluster::start_master`] starts from now on.
     pub master_flags: Vec<String>,
-    /// If there is one, each node has a namespace, and the test must run in the network's hub.
+    /// If set, each node has its own network namespace, and the test must run in the network's hub
+    /// namespace.
     pub network: Option<Network>,
     /// Dropped last, because dropping it also kills the tasks.
     directory: Directory,
@@ -91,7 +92,7 @@ impl Cluster {
     pub fn start_masters(&mut self, flags: &[&str]) {
         self.master_flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
         let count = self.masters.len();
-        // A single master is started as users start it.
+        // Start a single master without a list of masters, as users do.
         let ids: Vec<usize> = (1..=count).filter(|_| count > 1).collect();
         for index in 0..count {
             self.start_master(index, &ids, &self.work_dir("master", index));
@@ -147,8 +148,9 @@ impl Cluster {
         });
     }
 
-    /// Starts the next agent, or replaces one by a process with the same address and work
-    /// directory. It has only these flags, and may not come up.
+    /// Starts the agent at `index`. An existing agent is replaced by a process with the same
+    /// address and work directory. The agent gets only these flags, and this does not wait for it,
+    /// since it may fail to start.
     pub fn start_agent(&mut self, index: usize, flags: &[&str]) {
         if index == self.agents.len() {
             self.agents
@@ -171,12 +173,12 @@ impl Cluster {
         Node::daemon(command, address, &self.work_dir("agent", index))
     }
 
-    /// Starts `tepui service` with further flags, and waits until it names a leader.
+    /// Starts `tepui service` with extra flags, and waits until it reports a leader.
     pub fn service(&self, flags: &[&str]) -> Node {
         self.instance("service", &free_address(), None, flags)
     }
 
-    /// Starts `tepui cron` with further flags, and waits until it names a leader.
+    /// Starts `tepui cron` with extra flags, and waits until it reports a leader.
     pub fn cron(&self, flags: &[&str]) -> Node {
         self.instance("cron", &free_address(), None, flags)
     }
@@ -226,7 +228,7 @@ impl Cluster {
         agents["slaves"][0]["id"].as_str().unwrap().to_owned()
     }
 
-    /// `--master=` and all masters.
+    /// The `--master` flag with the addresses of all masters.
     pub fn master_flag(&self) -> String {
         let addresses: Vec<&str> = self.masters.iter().map(|node| &*node.api.0).collect();
         format!("--master={}", addresses.join(","))
@@ -284,7 +286,7 @@ impl Cluster {
         nodes.map(Node::log_text).collect()
     }
 
-    /// Runs a command of operators against one of the masters.
+    /// Runs a `tepui` command against the master with this index.
     pub fn run(&self, master: usize, arguments: &[&str]) -> Output {
         let mut command = tepui();
         command.env("TEPUI_MASTER", self.address(master));
@@ -322,7 +324,8 @@ pub fn leads(address: &str) -> bool {
     http_json(address, "/metrics/snapshot").is_some_and(|all| all["master/elected"] == 1.0)
 }
 
-/// The address of the leader that an instance of a scheduler names, if it runs and there is one.
+/// The leader's address according to this scheduler instance. `None` if the instance is not running
+/// or reports no leader.
 pub fn named_leader(instance: &Node) -> Option<String> {
     instance.running.as_ref()?;
     let is_cron = instance.command.get_args().next()? == "cron";

@@ -14,7 +14,7 @@ use std::time::Instant;
 pub struct Framework {
     /// Its id.
     pub id: String,
-    /// The agent of the last offer.
+    /// The id of the agent in the most recent offer.
     pub agent_id: Value,
     /// Whether the framework acknowledges the status that [`Framework::until`] waits for.
     pub acknowledges: bool,
@@ -60,7 +60,8 @@ impl Framework {
         }
     }
 
-    /// Sends a call, and returns the status. `part` is the field that has the name of its type.
+    /// Sends a call of type `kind`, and returns the HTTP status. `part` is the value of the field
+    /// that is named after that type.
     pub fn call(&self, kind: &str, part: Value) -> u16 {
         let response = self.client.ask(kind, part).unwrap();
         if response.status >= 400 {
@@ -98,9 +99,9 @@ impl Framework {
         offer
     }
 
-    /// The next offer with enough memory for these tasks and executors, and with ports if they need
-    /// any. Smaller ones are declined: the master offers their resources again, together with
-    /// others that are free by then.
+    /// Waits for an offer with enough memory for these tasks and executors, and with ports if they
+    /// need any. Smaller offers are declined, so that the master offers their resources again
+    /// together with any that have become free.
     fn offer_for(&mut self, users: &[&Value]) -> Value {
         let needed: f64 = users.iter().map(|user| memory(&user["resources"])).sum();
         let needs_ports = users.iter().any(|user| has_ports(&user["resources"]));
@@ -202,7 +203,7 @@ fn on_agent(offer: &Value, tasks: &[Value]) -> Vec<Value> {
         .collect()
 }
 
-/// A task of this name that runs a line for the shell.
+/// A task with this name that runs a shell command.
 pub fn task(name: &str, line: &str, resources: &[Value]) -> Value {
     json!({
         "task_id": { "value": name },

@@ -25,7 +25,8 @@ pub fn free_ports(count: usize) -> Vec<u16> {
 
 /// The path of the binary under test. Cargo builds it for the tests of the package `tepui`.
 pub fn binary() -> PathBuf {
-    // Older versions of Cargo set this variable only while they compile.
+    // Older versions of Cargo set CARGO_BIN_EXE_tepui only at compile time, so fall back to the
+    // path relative to the test program.
     let beside = || {
         std::env::current_exe()
             .unwrap()
@@ -36,7 +37,7 @@ pub fn binary() -> PathBuf {
     std::env::var_os("CARGO_BIN_EXE_tepui").map_or_else(beside, PathBuf::from)
 }
 
-/// The directory that masters and agents of tests use in place of the host's own.
+/// The state directory that masters and agents use in tests, instead of the host's real one.
 pub fn state_dir() -> PathBuf {
     binary().with_file_name("state")
 }
@@ -53,7 +54,7 @@ pub fn tepui() -> Command {
     command.env("TEPUI_STATE_DIR", state_dir());
     // Tests read the sandboxes of finished tasks, even on a disk that is nearly full.
     command.env("TEPUI_GC_DISK_HEADROOM", "0");
-    // Test frameworks run their tasks as root, and as no other user of the host.
+    // Allow tasks to run as root, which the test frameworks use, and as no other user of the host.
     command.env("TEPUI_TASK_USERS", "root");
     command.stdin(Stdio::null());
     command

@@ -1,4 +1,5 @@
-//! What tests need from their host. If it is missing, these functions report the test as skipped.
+//! Checks what tests need from their host. If something is missing, these functions report the test
+//! as skipped.
 
 use super::binary;
 use std::path::PathBuf;
@@ -51,25 +52,26 @@ pub fn python_with(module: &str) -> Option<Command> {
     None
 }
 
-/// Runs a test of `module`, which is its `module_path!()`, again in a process of its own. `outer`
-/// starts that process, and receives its command as the last arguments. Returns true in that
-/// process. In the first one it returns false, after the other has passed.
+/// Reruns a test in a separate process. `module` is the test's `module_path!()`. `outer` is the
+/// command that starts the new process, and receives the test command as its last arguments.
+/// Returns true in the new process. In the original process, returns false once the rerun has
+/// passed.
 #[must_use]
 pub fn again(module: &str, test: &str, outer: &[&str]) -> bool {
     if std::env::var_os(AGAIN).is_some() {
         return true;
     }
-    // The name of a test does not begin with that of its program.
+    // Strip the crate name from the module path, because test names do not include it.
     let path = format!("{module}::{test}");
     let (_, name) = path.split_once("::").unwrap();
     let mut command = Command::new(outer[0]);
     command.args(&outer[1..]).env(AGAIN, "1");
     command.arg(std::env::current_exe().unwrap());
-    // What the other process skips is reported on its standard error.
+    // Inherit stderr, so that skips reported by the child process are visible.
     command.args(["--exact", name]).stderr(Stdio::inherit());
     let output = command.output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
-    // A name that matches no test would succeed too.
+    // Check that one test really ran, because a name that matches no test also exits with success.
     assert!(
         output.status.success() && text.contains(" 1 passed"),
         "{text}"
@@ -77,7 +79,7 @@ pub fn again(module: &str, test: &str, outer: &[&str]) -> bool {
     false
 }
 
-/// As [`again`], in network and mount namespaces of its own, which `script` prepares.
+/// Like [`again`], but in new network and mount namespaces, which `script` prepares.
 #[must_use]
 pub fn apart(module: &str, test: &str, script: &str) -> bool {
     let start = "mount -t tmpfs tmpfs /run; ip link set lo up";

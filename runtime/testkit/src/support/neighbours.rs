@@ -1,5 +1,5 @@
-//! Keeps tests apart from each other, and from the shell that started them. Tests run at the same
-//! time, as threads of one process or of several.
+//! Isolates tests from each other, and from the shell that started them. Tests run concurrently, as
+//! threads of one or several processes.
 
 use super::WAIT_TIMEOUT;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
@@ -22,13 +22,14 @@ thread_local! {
     static SHARE: RefCell<Option<File>> = const { RefCell::new(None) };
 }
 
-/// The first of several consecutive free ports, which no other test gets while this process lives.
-/// The kernel gives ports below 32768 only to programs that name them.
+/// Reserves `count` consecutive free ports and returns the first. No other test gets them while
+/// this process lives. They are below 32768, so the kernel does not assign them automatically.
 pub fn free_stretch(count: u16) -> u16 {
     static CLAIMS: Mutex<Vec<UnixDatagram>> = Mutex::new(Vec::new());
     assert!(count <= STRETCH, "a stretch has at most {STRETCH} ports");
     let claim = |first: u16| {
-        // Only one socket can have an abstract name, which is free again when the process ends.
+        // Use an abstract socket name as a lock: only one socket can bind it, and it is released
+        // when the process exits.
         let name = SocketAddr::from_abstract_name(format!("tepui-ports-{first}")).ok()?;
         CLAIMS
             .lock()
@@ -41,14 +42,15 @@ pub fn free_stretch(count: u16) -> u16 {
     firsts.find_map(claim).expect("a stretch of ports is free")
 }
 
-/// Waits until other tests with a [`Directory`](super::Directory) have ended, and holds new ones
-/// back until the result is dropped. It is for loads that would starve other tests, or be starved
-/// by them. The process may then open as many files as the host allows.
+/// Waits until all other tests that use a [`Directory`](super::Directory) have finished, and blocks
+/// new ones until the result is dropped. Use it for loads that would starve other tests, or be
+/// starved by them. It also raises the process's open file limit to the host's maximum.
 #[must_use]
 pub fn alone() -> [File; 2] {
     let (_, most) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
     setrlimit(Resource::RLIMIT_NOFILE, most, most).unwrap();
-    // A file without a lock, so that the directories of this test do not wait for the test itself.
+    // Replace this thread's shared lock with a dummy file, so that creating a `Directory` in this
+    // test does not wait for the test's own exclusive lock.
     SHARE.set(File::open("/dev/null").ok());
     lock(File::try_lock)
 }
@@ -63,15 +65,16 @@ pub(super) fn share_host() {
     });
 }
 
-/// Locks the gate, so that later tests cannot overtake this one, and then the host. All test
-/// programs of a build are in one directory, so that directory and its parent serve as the two
-/// locks.
+/// Takes two locks: first a gate lock, so that later tests cannot overtake this one, and then the
+/// host lock. All test programs of a build are in one directory, so that directory and its parent
+/// serve as the lock files.
 fn lock(take_host: fn(&File) -> Result<(), TryLockError>) -> [File; 2] {
     let program = std::env::current_exe().unwrap();
     let start = Instant::now();
     [(1, File::try_lock as fn(&File) -> _), (2, take_host)].map(|(up, take)| {
         let file = File::open(program.ancestors().nth(up).unwrap()).unwrap();
-        // A hanging test must not block all others, so they continue without the lock.
+        // Give up after a timeout and continue without the lock, so that one hanging test does not
+        // block all others.
         while matches!(take(&file), Err(TryLockError::WouldBlock)) && start.elapsed() < WAIT_TIMEOUT
         {
             std::thread::sleep(Duration::from_millis(20));
@@ -85,8 +88,9 @@ fn lock(take_host: fn(&File) -> Result<(), TryLockError>) -> [File; 2] {
 pub(super) fn reset_signals() {
     static HANDLERS: Once = Once::new();
     SigSet::empty().thread_set_mask().unwrap();
-    // A child inherits that a signal is ignored, but it inherits no handler. So a handler without
-    // effect replaces each such setting. It needs a runtime, and the caller may be within another.
+    // Child processes inherit ignored signals, but not signal handlers, so replace each ignored
+    // signal with a handler that does nothing. Use a new thread, because this needs a tokio runtime
+    // and the caller may already be inside one.
     HANDLERS.call_once(|| std::thread::spawn(handle_ignored).join().unwrap());
 }
 
@@ -104,7 +108,7 @@ fn handle_ignored() {
     }
 }
 
-/// A set of signals in the status of a process. The lowest bit stands for signal 1.
+/// Reads a signal mask from a process's `status` file. The lowest bit stands for signal 1.
 fn signal_set(process: &str, name: &str) -> u64 {
     let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap();
     let set = status.lines().find_map(|line| line.strip_prefix(name));
@@ -136,7 +140,7 @@ mod tests {
             let pid = sleep.child.id().to_string();
             assert_eq!(signal_set(&pid, "SigIgn:") & HUP_INT_QUIT, 0);
             assert_eq!(signal_set(&pid, "SigBlk:"), 0);
-            // The test's own process survives what it ignored before.
+            // The test process itself must still survive a signal that it previously ignored.
             nix::sys::signal::raise(Signal::SIGHUP).unwrap();
         }
     }

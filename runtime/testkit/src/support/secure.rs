@@ -16,16 +16,17 @@ use std::process::{Command, Output};
 /// How many ports an agent offers, unless the test names its resources.
 const AGENT_PORTS: u16 = 50;
 
-/// One host. Addresses are `ip:port`; only hosts with a master listen at those of the schedulers.
+/// One host of the cluster. Addresses are `ip:port`. Only hosts that run a master listen on the
+/// schedulers' addresses.
 #[derive(Debug)]
 pub struct SecureHost {
     /// The process of `init`, `join` or `start`, with its work directory.
     pub node: Node,
     /// Its IP address, which no other host of the cluster has.
     pub ip: String,
-    /// Its master.
+    /// The address of the host's master.
     pub master: String,
-    /// Its agent.
+    /// The address of the host's agent.
     pub agent: String,
     /// Marathon's API.
     pub service: String,
@@ -111,7 +112,8 @@ pub struct SecureCluster {
     pub hosts: Vec<SecureHost>,
     /// A token of the principal `operator`, which has all permissions.
     pub token: String,
-    /// If there is one, each host has a namespace, and the test must run in the network's hub.
+    /// If set, each host has its own network namespace, and the test must run in the network's hub
+    /// namespace.
     pub network: Option<Network>,
     /// Dropped last, because dropping it also kills the tasks.
     directory: Directory,
@@ -182,7 +184,8 @@ impl SecureCluster {
         index
     }
 
-    /// `words`, which begin with `init` or `join`, then the host's address and ports, then `flags`.
+    /// Builds a command line: `words`, which begin with `init` or `join`, then the host's address
+    /// and ports, then `flags`.
     pub fn arguments(&self, index: usize, words: &[&str], flags: &[&str]) -> Vec<String> {
         let host = &self.hosts[index];
         let port = |flag: &str, at: &str| format!("--{flag}={}", at.rsplit_once(':').unwrap().1);
@@ -197,7 +200,7 @@ impl SecureCluster {
         all.push(format!(
             "--set=agent.resources=cpus:8;mem:8192;disk:8192;{ports}"
         ));
-        // A later value replaces an earlier one.
+        // Append `flags` last, because a later value of a flag overrides an earlier one.
         all.extend(flags.iter().map(|flag| (*flag).to_owned()));
         all
     }
@@ -305,8 +308,9 @@ impl SecureCluster {
         self.new_token(&json!({ "purpose": "principal", "principal": name }))
     }
 
-    /// Calls `attempt` with a token of `principal` that expires in two seconds. On a loaded host
-    /// it may expire too soon: then `attempt` returns `None`, and gets one that lasts longer.
+    /// Calls `attempt` with a token for `principal` that expires in two seconds. On a loaded host
+    /// the token may expire too early. `attempt` should then return `None`, and is called again
+    /// with a longer-lived token.
     pub fn with_short_token<T>(
         &self,
         principal: &str,

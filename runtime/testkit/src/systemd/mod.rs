@@ -1,7 +1,8 @@
-//! A host with a real systemd, in namespaces. It boots in about a second.
+//! A host with a real systemd, running in namespaces. It boots in about a second.
 //!
-//! It shares this machine's kernel, so it only has the controllers of cgroup v2 that this machine
-//! does not use in v1. `root.sh` makes its Debian system, and `host.sh` boots it.
+//! It shares this machine's kernel, so its cgroup v2 hierarchy has only the controllers that this
+//! machine does not use in cgroup v1. `root.sh` builds its Debian file system, and `host.sh` boots
+//! it.
 
 use crate::support::needs::{available, is_root};
 use crate::support::{binary, until};
@@ -20,7 +21,7 @@ const SCRIPT: &str = include_str!("host.sh");
 pub enum Layout {
     /// Version 2.
     Unified,
-    /// Version 2 tracks services, and version 1 limits them.
+    /// Cgroup v2 tracks services, and cgroup v1 limits their resources.
     Hybrid,
     /// Version 1.
     Legacy,
@@ -31,7 +32,7 @@ pub enum Layout {
 #[derive(Debug)]
 pub struct SystemdHost {
     script: Child,
-    /// Starts the script.
+    /// The command that starts `script`, kept for reboots.
     command: Command,
     directory: TempDir,
 }
@@ -88,10 +89,11 @@ impl SystemdHost {
         self.run("systemctl is-system-running --wait || { systemctl --failed; false; }");
     }
 
-    /// Shuts the host down in order, and boots it from the same disk, in the network namespace of
+    /// Shuts the host down cleanly, and boots it from the same disk, in the network namespace of
     /// the calling thread.
     pub fn reboot(&mut self) {
-        // The shutdown stops all processes of the host, so `enter` could hang.
+        // Signal systemd from outside the host. The shutdown stops all processes on the host, so a
+        // command run inside it could hang.
         let pid = fs::read_to_string(self.directory.path().join("pid")).unwrap();
         let mut power_off = Command::new("sh");
         power_off.args(["-c", &format!("kill -s RTMIN+4 {pid}")]);

@@ -1,7 +1,7 @@
-//! Translates a job, as clients post it to Chronos' API, into a task of Mesos.
+//! Translates a job, as clients post it to Chronos' API, into a Mesos task.
 //!
-//! Only the fields that decide what a single run consists of are read. The others, such as
-//! `schedule`, decide when the job runs.
+//! Only the fields that define a single run are read. The others, such as `schedule`, determine
+//! when the job runs.
 
 use super::place::{Place, variables};
 use crate::support::framework::amount;
@@ -20,7 +20,7 @@ pub struct Job {
     container: Option<Container>,
     #[serde(deserialize_with = "number")]
     cpus: f64,
-    /// In megabytes, as `disk`.
+    /// In megabytes, like `disk`.
     #[serde(deserialize_with = "number")]
     mem: f64,
     #[serde(deserialize_with = "number")]
@@ -42,7 +42,7 @@ fn number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<f64, D::Error> {
     parsed.ok_or_else(|| D::Error::custom(format!("{value} is not a number")))
 }
 
-/// The value, or the default for one that is missing or 0.
+/// Returns `value`, or `default` if `value` is 0, which also means missing.
 fn or(value: f64, default: f64) -> f64 {
     if value > 0.0 { value } else { default }
 }

@@ -1,10 +1,10 @@
-//! Small images that answer as those of the definitions do.
+//! Small stand-in images that respond like the real images in the sample definitions.
 
 use crate::images::programs;
 use crate::installed::{Builder, Registry};
 use std::path::Path;
 
-/// The registry that one definition names. The others use Docker Hub.
+/// The private registry that one sample definition uses. The others use Docker Hub.
 const OTHER_REGISTRY: &str = "docker-registry.qiyi.virtual/";
 
 /// Images by their names, with what their entrypoint runs in a shell.
@@ -41,7 +41,7 @@ pub fn push(registry: &Registry, samples: &Path) {
     }
 }
 
-/// The name in the test's registry of an image that a definition names.
+/// Maps an image name from a definition to its stand-in in the test's registry.
 pub fn in_registry(registry: &Registry, image: &str) -> String {
     let name = image.trim_start_matches(OTHER_REGISTRY);
     format!("{}/{name}", registry.address)

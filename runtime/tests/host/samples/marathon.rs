@@ -1,7 +1,7 @@
-//! Translates an application, as clients post it to Marathon's API, into tasks of Mesos.
+//! Translates an app, as clients post it to Marathon's API, into Mesos tasks.
 //!
-//! Only the fields that decide what a single task consists of are read. The others, such as
-//! `constraints` and `upgradeStrategy`, decide where and when tasks are launched.
+//! Only the fields that define a single task are read. The others, such as `constraints` and
+//! `upgradeStrategy`, determine where and when tasks are launched.
 
 use super::place::{Place, range, variables};
 use crate::support::framework::amount;
@@ -9,12 +9,13 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// The endings of archives that are extracted after the download.
+/// The file extensions of archives that are extracted after they are downloaded.
 const ARCHIVES: [&str; 9] = [
     ".tar", ".tar.gz", ".tar.bz2", ".tar.xz", ".gz", ".tgz", ".tbz2", ".txz", ".zip",
 ];
 
-/// Marathon's text for an application without a program. Users search for it.
+/// Marathon's error message for an app without a command. The exact text matters, because users
+/// search for it.
 const NO_PROGRAM: &str = "AppDefinition must either contain one of 'cmd' or 'args', and/or a \
                           'container'.";
 
@@ -28,12 +29,12 @@ pub struct App {
     args: Option<Vec<String>>,
     container: Option<Container>,
     cpus: f64,
-    /// In megabytes, as `disk`.
+    /// In megabytes, like `disk`.
     mem: f64,
     disk: f64,
     env: BTreeMap<String, String>,
     uris: Vec<String>,
-    /// One for each port that a task on the host's network needs. 0 for any port.
+    /// The ports that a task on the host's network needs. 0 means any port.
     ports: Vec<u16>,
     health_checks: Vec<HealthCheck>,
 }
@@ -165,7 +166,8 @@ impl App {
         (task, hosts)
     }
 
-    /// The path in reverse: `/a/b` is `b.a`. Name servers build host names from it.
+    /// The app's path with its segments reversed: `/a/b` becomes `b.a`. DNS servers build host
+    /// names from it.
     fn name(&self) -> String {
         let parts: Vec<&str> = self.id.split('/').filter(|part| !part.is_empty()).collect();
         parts.into_iter().rev().collect::<Vec<_>>().join(".")
@@ -185,7 +187,8 @@ impl App {
             true => mappings
                 .map(|port| (port.container_port, port.host_port))
                 .collect(),
-            // The number is only that of the service, unless `requirePorts` is set.
+            // Without `requirePorts`, the number is only the service port, so any host port will
+            // do.
             false => self.ports.iter().map(|port| (*port, 0)).collect(),
         };
         let taken = asked.into_iter().map(|(asked, host)| Port {
@@ -289,7 +292,8 @@ impl Container {
 }
 
 impl HealthCheck {
-    /// The agent checks within the task's network, where the container's own port counts.
+    /// Builds the Mesos health check. The agent runs it inside the task's network, so a task with
+    /// its own network is checked on the container port.
     fn info(&self, ports: &[Port], has_own_network: bool) -> Value {
         let port = ports.get(self.port_index);
         let port = port.map(|port| match has_own_network {

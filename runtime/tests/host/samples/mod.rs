@@ -1,5 +1,5 @@
-//! The applications and jobs that users of Marathon and Chronos post first run as tasks of an
-//! agent. Their programs are replaced by small ones that answer in the same way.
+//! Runs, as tasks on an agent, the apps and jobs that new users of Marathon and Chronos typically
+//! try first. Their programs are replaced by small stand-ins that respond in the same way.
 
 mod chronos;
 mod images;
@@ -22,12 +22,12 @@ use tepui_testkit::docker::Engine;
 
 const RESOURCES: &str = "cpus:32;mem:32768;disk:32768;ports:[31000-31999]";
 
-/// What the tasks of an application show when they work.
+/// How to tell that an app's task is working.
 #[derive(Clone, Copy)]
 enum Shows {
-    /// A page at the host's port.
+    /// The task serves a page with this text on its host port.
     Page(&'static str),
-    /// Two such lines in the output.
+    /// The task's output has two lines with this text.
     Lines(&'static str),
 }
 
@@ -43,7 +43,7 @@ const APPS: [(&str, Shows); 9] = [
     ("jenkins", Shows::Page("http://127.0.0.1:31")),
 ];
 
-/// The jobs, with the end of their output.
+/// The sample jobs, each with the expected end of its output.
 const JOBS: [(&str, &str); 4] = [
     ("hello-form", "Hello Chronos\n"),
     ("script-now", "Mission complete\n"),
@@ -51,7 +51,7 @@ const JOBS: [(&str, &str); 4] = [
     ("docker", "Mission complete\n"),
 ];
 
-/// The run of each job, in ms since 1970.
+/// The scheduled time of each job's run, in ms since 1970.
 const DUE: u64 = 1_463_907_041_000;
 
 /// A task of an application.
@@ -193,13 +193,13 @@ fn output_of(host: &Host, task_id: &str) -> String {
         .unwrap_or_default()
 }
 
-/// Stands in for the server of an archive with Jenkins, and for `java`.
+/// Stands in for the server that hosts the Jenkins archive, and for `java`.
 struct FileServer {
     _process: Running,
     port: u16,
 }
 
-/// A server with one page, started as Jenkins is.
+/// A fake `java` that takes Jenkins' arguments, and serves a single page.
 const JAVA: &str = r#"#!/bin/sh
 test "$1 $2 $3" = "-Xmx300m -jar jenkins.war" && test -e jenkins.war || exit 9
 echo "$JENKINS_URL in $JENKINS_HOME" > index.html
@@ -234,7 +234,7 @@ impl FileServer {
         }
     }
 
-    /// Where the file of this address is.
+    /// Maps a URI from a definition to the address of its stand-in file.
     fn address(&self, uri: &str) -> String {
         let name = uri.rsplit('/').next().unwrap_or_default();
         format!("http://127.0.0.1:{}/{name}", self.port)

@@ -1,9 +1,9 @@
-//! What the translations of applications and jobs have in common.
+//! Code shared by the translations of apps and jobs into tasks.
 
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, VecDeque};
 
-/// The agent of an offer, and the ports of the offer that no task has yet.
+/// An offer's agent, and the offered ports that are not yet assigned to a task.
 #[derive(Debug)]
 pub struct Place {
     pub host: String,
@@ -28,7 +28,7 @@ impl Place {
         }
     }
 
-    /// A port for a task.
+    /// Takes the next unassigned port.
     pub fn take_port(&mut self) -> u16 {
         self.ports.pop_front().expect("the offer has enough ports")
     }

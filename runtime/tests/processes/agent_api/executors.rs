@@ -53,7 +53,8 @@ fn post(cluster: &Cluster, path: &str, body: &str) -> Response {
     cluster.agents[0].api.send("POST", path, &[], body)
 }
 
-/// Subscribes, and tries again while the agent does not listen, or does not have the executor yet.
+/// Subscribes as the executor. Retries until the agent is listening and has registered the
+/// executor.
 fn listen(cluster: &Cluster, unacknowledged: &[Value]) -> Exchange {
     let api = &cluster.agents[0].api;
     let body = subscribe(unacknowledged);
@@ -87,7 +88,8 @@ async fn an_executor_is_told_and_tells() {
     assert!(told["container_id"]["value"].is_string());
     let launch = next(&mut stream);
     assert_eq!(launch["launch"]["task"]["task_id"]["value"], "t1");
-    // The executor's own process may start later than the test subscribes in its place.
+    // The test subscribes on behalf of the executor, possibly before the executor's own process has
+    // started.
     until("the process has started", || {
         let listed = post(&cluster, "/api/v1", r#"{"type":"GET_CONTAINERS"}"#);
         listed.text().contains("executor_pid").then_some(())
@@ -252,7 +254,8 @@ async fn a_task_that_cannot_be_decoded_reaches_no_executor() {
     assert!(lost.message.contains("cannot be decoded"), "{lost:?}");
 }
 
-/// Disk that is reserved at run time; a volume if it has an id and a path.
+/// A dynamically reserved disk resource. If `volume` is given, it is a persistent volume with that
+/// id and path.
 fn disk(mib: u32, volume: Option<(&str, &str)>) -> Resources {
     let space: Resources = format!("disk:{mib}").parse().unwrap();
     Resources::new(space.iter().map(|item| {
@@ -314,7 +317,8 @@ async fn a_later_task_of_a_running_executor_finds_its_volume() {
     assert_eq!(next(&mut stream)["type"], "LAUNCH");
     let runs = "agent/slaves/agent-1/frameworks/f1/executors/e1/runs/latest";
     let sandbox = cluster.path(runs);
-    // The test subscribes in the place of the executor's own process, which may start later.
+    // The test subscribes on behalf of the executor, possibly before the executor's own process has
+    // started.
     until("the executor has its sandbox", || {
         sandbox.join("stdout").exists().then_some(())
     });

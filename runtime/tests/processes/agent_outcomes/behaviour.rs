@@ -1,4 +1,4 @@
-//! Tasks on an agent are checked, ended and reported as frameworks expect.
+//! Tests that an agent checks, stops and reports tasks in the way that frameworks expect.
 
 use super::little;
 use crate::support::cluster::Cluster;

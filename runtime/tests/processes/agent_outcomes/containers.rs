@@ -349,7 +349,7 @@ fn refuse(
     table.row(codec, call, case, &format!("{status} {}", text.trim()));
 }
 
-/// Waits for a session's end and removes it, so that its name is free again.
+/// Waits for a session's container to exit and removes it, so that its name can be reused.
 fn finish(address: &str, codec: Codec, own: &Value) {
     for kind in ["WAIT_NESTED_CONTAINER", "REMOVE_NESTED_CONTAINER"] {
         let call = call(kind, own, &json!({}));

@@ -11,7 +11,7 @@ use tepui_mesos::v1::executor::{Call, Event};
 
 const PATH: &str = "/api/v1/executor";
 
-/// The text above the table.
+/// The text above the generated table in the documentation.
 const HEAD: &str = "\
 # The executor API of agents
 
@@ -117,7 +117,7 @@ impl Speaker<'_> {
 const FIRST: &str = "AAAAAAAAQACAAAAAAAAAAQ==";
 const SECOND: &str = "AAAAAAAAQACAAAAAAAAAAg==";
 
-/// Calls before the subscription.
+/// Tests the calls that an executor sends before it has subscribed.
 fn early(speaker: &mut Speaker<'_>) {
     let none = Value::Null;
     let empty = json!({});
@@ -225,7 +225,7 @@ fn messages(speaker: &mut Speaker<'_>, stream: &mut Exchange, framework: &mut Fr
     speaker.told(&event, "the scheduler's KILL", "with its kill policy");
 }
 
-/// An executor with a single task, from its subscription to its end.
+/// Tests an executor with a single task, from its subscription until it exits.
 fn alone(speaker: &mut Speaker<'_>, framework: &mut Framework) {
     let mut stream = speaker.subscribe(&[], &[]);
     let status = format!("{}, and a stream of events", stream.status);
@@ -274,7 +274,7 @@ fn alone(speaker: &mut Speaker<'_>, framework: &mut Framework) {
     ends(speaker, framework);
 }
 
-/// One more subscription, and the executor's end.
+/// Tests another subscription by the same executor, and then its shutdown.
 fn ends(speaker: &mut Speaker<'_>, framework: &mut Framework) {
     let gone = json!({
         "task_id": { "value": "t0" },

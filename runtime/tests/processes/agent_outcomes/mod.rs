@@ -16,7 +16,8 @@ use serde_json::{Value, json};
 fn start() -> Cluster {
     let resources = "--resources=cpus:2;mem:512;disk:512";
     let heartbeat = "--executor_heartbeat_interval=500ms";
-    // The variables of executors must not depend on what this machine has installed.
+    // Turn libmesos off, so that the executors' environment does not depend on what is installed on
+    // this machine.
     Cluster::pair(&[], &[resources, heartbeat, "--libmesos=off"])
 }
 

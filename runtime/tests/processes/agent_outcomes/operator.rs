@@ -12,7 +12,7 @@ use tepui_mesos::v1::agent::{Call, Response};
 /// The path of the operator API.
 pub const PATH: &str = "/api/v1";
 
-/// The text above the table.
+/// The text above the generated table in the documentation.
 const HEAD: &str = "\
 # The operator API of agents
 

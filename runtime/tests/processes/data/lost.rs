@@ -7,7 +7,7 @@ use crate::support::until;
 use serde_json::json;
 use std::process::Command;
 
-/// An app on one of the hosts 1 and 2, whose volume is `id` on `host`.
+/// An app whose volume `id` is on `host`, which is host 1 or 2.
 struct Database {
     id: String,
     host: usize,
@@ -30,7 +30,7 @@ impl Site {
         self.until_used(id, 1)
     }
 
-    /// Waits until the app runs on a volume on which this many tasks have started.
+    /// Waits until the app is running, and its volume records `starts` task starts.
     fn until_used(&self, app: &str, starts: usize) -> Database {
         until(&format!("{app} has started {starts} times"), || {
             let mut all = self.volumes().into_iter();
@@ -48,7 +48,8 @@ impl Site {
         self.cluster.hosts[host].ip.clone()
     }
 
-    /// An agent that was marked gone exits once, and then joins as a new agent.
+    /// Waits until the host's agent has rejoined. An agent that was marked gone first exits, and
+    /// then joins as a new agent.
     fn until_rejoined<T>(&mut self, host: usize, what: &str, found: impl Fn(&Site) -> Option<T>) {
         self.power_on(host);
         until(what, || {
@@ -198,7 +199,8 @@ fn a_volume_outlives_a_teardown_and_its_wipe_is_recorded() {
 
 #[test]
 fn a_confirmation_says_whether_a_replaced_volume_can_be_deleted_early() {
-    // Without a setting, as in a cluster from an earlier release.
+    // Start the scheduler without a setting for early deletion, as in a cluster that was created by
+    // an earlier release.
     let cluster = Cluster::pair(&[], &["--resources=cpus:1;mem:256;disk:99"]);
     let service = cluster.service(&["--mesos_role=db"]);
     let app = json!({
@@ -266,7 +268,7 @@ fn a_refused_clone_joins_with_its_volumes_only_by_order() {
     let id = cluster.agent_id();
     cluster.agents[0].kill();
     cluster.says(0, &["mark-gone", &id, "--yes"]);
-    // An agent that was marked gone exits once.
+    // An agent exits when it learns that it was marked gone.
     clone.wait();
     clone.start();
     says(&cluster, &["status"], "--join_with_cloned_volumes");

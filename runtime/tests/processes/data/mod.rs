@@ -1,4 +1,5 @@
-//! No command loses data: volumes in a secure cluster whose hosts and masters are lost.
+//! Tests that no command loses the data in volumes when the hosts and masters of a secure cluster
+//! fail.
 
 mod lost;
 mod soak;
@@ -9,7 +10,7 @@ use serde_json::{Value, json};
 use std::fs;
 use std::path::PathBuf;
 
-/// Each start adds the task's id to a file in the volume.
+/// A script that appends the task's id to a file in the volume, to record each start.
 const RECORD_START: &str = "echo $MESOS_TASK_ID >> data/starts";
 
 /// One host with the master and the schedulers, and further hosts with only an agent.
@@ -80,7 +81,8 @@ impl Site {
         (self.volumes_directory(host)).join(format!("roles/services/{volume}.0"))
     }
 
-    /// The tasks that have started on a volume, or on the volumes that it was copied from.
+    /// The ids of the tasks that have started on this volume, including those that started before
+    /// it was copied from another volume.
     fn starts(&self, host: usize, volume: &str) -> Vec<String> {
         let text = fs::read_to_string(self.directory(host, volume).join("starts"));
         text.unwrap_or_default().lines().map(String::from).collect()

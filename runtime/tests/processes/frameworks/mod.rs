@@ -1,4 +1,5 @@
-//! Frameworks that were written for libmesos: through our library, and through libprocess.
+//! Tests frameworks that were written for libmesos, both with Tepui's replacement library and over
+//! the libprocess protocol.
 
 mod java;
 mod jenkins;
@@ -14,7 +15,7 @@ fn library() -> PathBuf {
     binary().with_file_name("deps").join("libmesos.so")
 }
 
-/// A file or directory that `installer` puts among the tools. If it is missing, the test is
+/// The path of a test tool that the script `installer` installs. If it is missing, the test is
 /// skipped.
 fn tool(name: &str, installer: &str) -> Option<PathBuf> {
     let beside = || binary().ancestors().nth(2).unwrap().join("tools");
@@ -32,7 +33,7 @@ fn spark_home() -> Option<PathBuf> {
     tool("spark/home", ".ci/tools")
 }
 
-/// A file that lies beside these tests.
+/// The path of a file in the directory of these tests.
 fn fixture(name: &str) -> PathBuf {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     package.join("tests/processes/frameworks").join(name)

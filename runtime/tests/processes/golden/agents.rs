@@ -1,5 +1,5 @@
-//! Compares agents. Their tasks come from frameworks that use the v1 scheduler API, as in the
-//! captures.
+//! Compares the responses of our agent with those captured from a Mesos agent. As in the captures,
+//! the tasks come from frameworks that use the v1 scheduler API.
 
 use super::differences::Kind;
 use super::differences::agent::DIFFERENCES;
@@ -13,7 +13,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use tepui_testkit::http::Response;
 
-/// All captures of agents, and what was found.
+/// All captured agent responses, and the differences found so far.
 struct Comparison {
     directory: PathBuf,
     used: BTreeSet<usize>,
@@ -35,8 +35,8 @@ impl Comparison {
         }
     }
 
-    /// Sends the requests of this scene's captures to the agent. Some scenes do not have all of
-    /// them.
+    /// Replays the requests that were captured in the situation `scene`, and compares the agent's
+    /// responses. Not every request was captured in every scene.
     fn scene(&mut self, cluster: &Cluster, scene: &str) {
         for page in ["state", "containers"] {
             self.one(cluster, &format!("ext.{scene}.agent.{page}"));
@@ -122,8 +122,8 @@ fn run_commands(cluster: &Cluster) -> Framework {
         .enumerate()
     {
         let mut over = Framework::subscribe(cluster.master(), &info());
-        // The framework ends without acknowledging the end of its task, like the frameworks in the
-        // captures.
+        // Like the frameworks in the captures, this one exits without acknowledging its task's
+        // terminal status.
         over.acknowledges = false;
         over.launch(&[task(
             name,
@@ -156,7 +156,7 @@ fn run_commands(cluster: &Cluster) -> Framework {
     framework
 }
 
-/// Replaces the sandbox's path in a call by ours.
+/// Replaces the captured sandbox path in a call with the path of our task's sandbox.
 fn call_here(body: &[u8], sandbox: &str) -> Vec<u8> {
     let Ok(mut call) = serde_json::from_slice::<Value>(body) else {
         return body.to_vec();
@@ -166,7 +166,7 @@ fn call_here(body: &[u8], sandbox: &str) -> Vec<u8> {
             continue;
         };
         let (_, run) = path.split_once("/runs/").expect("a sandbox's path");
-        // The part after the container's id, which has 36 characters.
+        // Keep the part of the path after the 36-character container id.
         call[part]["path"] = format!("{sandbox}{}", &run[36..]).into();
     }
     call.to_string().into_bytes()
@@ -270,7 +270,8 @@ fn reservations(comparison: &mut Comparison) {
     let cluster = super::start(&[]);
     for name in ["RESERVE", "CREATE_VOLUMES", "reserve_http"] {
         comparison.replay(&cluster, &format!("ext.op.{name}"));
-        // The next request needs what the agent reports back after this one.
+        // Wait until the agent has reported the result to the master, because the next request
+        // depends on it.
         until("the master knows of it", || {
             let master = http_json(cluster.master(), "/slaves")?;
             let ours = state(&cluster);

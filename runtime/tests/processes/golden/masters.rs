@@ -1,5 +1,5 @@
-//! Compares masters. What was done to the captured clusters is repeated with real calls, and every
-//! page is requested in the same situation.
+//! Compares the responses of our master with those captured from a Mesos master. The test recreates
+//! each captured situation with real calls, and then requests the same pages.
 
 use super::differences::Kind;
 use super::differences::master::{DIFFERENCES, NOT_COMPARED};
@@ -31,7 +31,7 @@ const PAGES: [&str; 14] = [
     "v1.GET_STATE",
 ];
 
-/// All captures of masters, and what was found.
+/// All captured master responses, and the differences found so far.
 pub struct Comparison {
     pub directory: PathBuf,
     used: BTreeSet<usize>,
@@ -47,7 +47,7 @@ impl Comparison {
         }
     }
 
-    /// Records a difference that is not listed.
+    /// Records a difference, unless it is in the list of known differences.
     pub fn judge(&mut self, name: &str, kind: Kind, what: &str) {
         if !is_listed(DIFFERENCES, (name, kind, what), &mut self.used) {
             self.unlisted.push(format!("{name}: {kind:?}: {what}"));
@@ -81,7 +81,7 @@ impl Comparison {
         self.compare(&capture, &ask(cluster.master(), &capture.request));
     }
 
-    /// Captures of masters, and of sessions, that were not compared although no reason is listed.
+    /// The captures of masters and sessions that were never compared, and are not listed as exempt.
     fn forgotten(&self) -> Vec<String> {
         let files = fs::read_dir(&self.directory).unwrap().flatten();
         let names = files.filter_map(|file| file.file_name().into_string().ok());
@@ -165,8 +165,8 @@ pub fn task_of(name: &str, line: &str, cpus: f64, mem: f64) -> Value {
 pub fn run_commands(cluster: &Cluster) -> Framework {
     for (name, line) in [("hi", "echo hi"), ("sleep2", "sleep 0.2")] {
         let mut over = Framework::subscribe(cluster.master(), &info());
-        // The framework ends without acknowledging the end of its task, like the frameworks in the
-        // captures.
+        // Like the frameworks in the captures, this one exits without acknowledging its task's
+        // terminal status.
         over.acknowledges = false;
         over.launch(&[task_of(name, line, 1.0, 128.0)]);
         over.until(name, "TASK_FINISHED");
@@ -260,8 +260,8 @@ fn groups(comparison: &mut Comparison) {
     let stop = cluster.path("stop");
     let mut framework = run_group(&cluster, &stop);
     comparison.scene(&cluster, "taskgroup");
-    // The scene was captured before the agent had reacted. A long grace period preserves that state
-    // here.
+    // This situation was captured before the agent had reacted to the request. A long grace period
+    // holds our agent in the same state.
     let mut capture = Capture::read(&comparison.directory, "ext.op.DRAIN_AGENT").unwrap();
     let call = json!({
         "type": "DRAIN_AGENT",
@@ -286,7 +286,7 @@ fn losses(comparison: &mut Comparison) {
     let mut framework = Framework::subscribe(cluster.master(), &info());
     framework.launch(&[task_of("lostme", "sleep 1000", 0.5, 64.0)]);
     framework.until("lostme", "TASK_RUNNING");
-    // In the captured cluster, resources had been reserved before.
+    // Reserve resources first, because the captured cluster already had reservations at this point.
     comparison.replay(&cluster, "reserve_http");
     let id = cluster.agent_id();
     cluster.agents[0].kill();

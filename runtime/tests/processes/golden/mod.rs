@@ -1,9 +1,9 @@
-//! Compares the shape of our answers with those of a real Mesos master and agent.
+//! Compares the shape of our responses with responses captured from a real Mesos master and agent.
 //!
-//! A small cluster of real processes receives the requests of every capture, in the order in which
-//! they were captured. Status, media type and reason must be the same. JSON must have the same
-//! keys, with values of the same types. `differences` lists what differs, each with its reason, and
-//! every entry of that list must apply. These tests are skipped if the captures are missing.
+//! A small cluster of real processes receives the captured requests in their original order. The
+//! status, media type and error text must match. JSON must have the same keys, with values of the
+//! same types. `differences` lists the known differences with their reasons, and each of them must
+//! actually occur. These tests are skipped if the captures are missing.
 
 mod agents;
 mod differences;
@@ -131,7 +131,7 @@ fn here(path: &str, sandbox: &str) -> String {
     let Some(at) = after.find("%2Fruns%2F") else {
         return path.to_owned();
     };
-    // The part after the container's id, which has 36 characters.
+    // Keep the part of the path after the 36-character container id.
     let rest = &after[at + "%2Fruns%2F".len() + 36..];
     format!("{before}path={}{rest}", sandbox.replace('/', "%2F"))
 }
@@ -179,7 +179,7 @@ fn captures(directory: &Path) -> Vec<Capture> {
     let index = fs::read_to_string(directory.join("INDEX.http.json")).unwrap();
     let index: Vec<Value> = serde_json::from_str(&index).unwrap();
     let names = index.iter().map(|entry| entry[0].as_str().unwrap());
-    // Some names of the index have no file in the directory.
+    // Skip the names that the index lists but that have no file in the directory.
     names
         .filter_map(|name| Capture::read(directory, name))
         .collect()

@@ -1,4 +1,4 @@
-//! The classic pages show what runs. These tests need no captures.
+//! Tests that Mesos' classic endpoints report what is running. These tests need no captures.
 
 use super::masters::run_commands;
 use crate::support::client::Exchange;

@@ -5,10 +5,10 @@ use serde_json::Value;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Keys whose values are maps from names that depend on the run.
+/// The paths of maps whose keys differ from run to run.
 const MAPS: [&str; 3] = ["/flags", "/reserved_resources", "/reserved_resources_full"];
 
-/// A key without the parts that depend on the run, which are the names and ids of frameworks.
+/// Removes framework names and ids from a key, because they differ from run to run.
 fn normal(key: &str) -> Cow<'_, str> {
     const OF_FRAMEWORKS: &str = "master/frameworks/";
     let Some(rest) = key.strip_prefix(OF_FRAMEWORKS) else {
@@ -75,7 +75,7 @@ fn names(value: &Value, at: &str, found: &mut BTreeMap<String, BTreeSet<&'static
     }
 }
 
-/// The paths that only one of the two values has, or that have other types in the other.
+/// Returns the paths that exist in only one of the two values, or whose types differ.
 pub fn differences(theirs: &Value, ours: &Value) -> Vec<(Kind, String)> {
     let mut their = BTreeMap::new();
     let mut our = BTreeMap::new();

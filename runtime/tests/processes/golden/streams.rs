@@ -95,9 +95,9 @@ fn key(event: &Value) -> String {
     format!("{kind} {task} {state} {reason}")
 }
 
-/// Compares the order and the shape of events. For each task, all events must come in the same
-/// order. Of all others only the first of each kind counts, since heartbeats and offers depend on
-/// the time.
+/// Compares the order and shape of events. Each task's events must all come in the same order. For
+/// other events, only the first of each type is compared, because the number of heartbeats and
+/// offers depends on timing.
 fn compare(comparison: &mut Comparison, name: &str, theirs: &[Value], ours: &[Value]) {
     comparison.compared.insert(name.to_owned());
     let order = |events: &[Value]| {
@@ -132,7 +132,7 @@ fn compare(comparison: &mut Comparison, name: &str, theirs: &[Value], ours: &[Va
     }
 }
 
-/// The captured ids, and ours for them.
+/// Maps the ids in the captures to the corresponding ids in this run.
 struct Ids {
     framework: String,
     streams: BTreeMap<&'static str, String>,
@@ -214,7 +214,8 @@ fn call_again(comparison: &mut Comparison, cluster: &Cluster, ids: &Ids, call: &
     }
 }
 
-/// Waits until what a call refers to exists here too, and stores our ids for it.
+/// Waits until the objects that a captured call refers to exist in this run too, and records their
+/// ids.
 fn await_for(call: &Value, stream: &mut Stream, ids: &mut Ids) {
     let label = call["label"].as_str().unwrap();
     let text = call["request"].to_string();
@@ -268,7 +269,8 @@ pub fn of_schedulers(comparison: &mut Comparison) {
                 ids.streams.insert(SECOND, stream.id.clone().unwrap());
                 second = Some(stream);
             }
-            // The resources of the rejected reservation were offered again before this call.
+            // In the capture, the resources of the rejected reservation were offered again before
+            // this call, so wait for that offer.
             "SUPPRESS" => {
                 first.offer(4);
             }
@@ -296,7 +298,8 @@ pub fn of_schedulers(comparison: &mut Comparison) {
         &theirs,
         &second.unwrap().all(),
     );
-    // After a teardown only the end of the stream follows, as the comparison above has shown.
+    // Mark this capture as compared. It contains only the end of the stream after a teardown, which
+    // the comparison above covers.
     comparison
         .compared
         .insert("scheduler.resubscribe_after_teardown".to_owned());
@@ -318,8 +321,8 @@ pub fn of_operators(comparison: &mut Comparison) {
     let mut stream = Stream::open(cluster.master(), "/api/v1", &call);
     stream.until("SUBSCRIBED", |event| event["type"] == "SUBSCRIBED");
     let mut framework = Framework::subscribe(cluster.master(), &super::masters::info());
-    // The task ends only after it was seen running. Otherwise its end may be reported with its
-    // start.
+    // Let the task finish only after it was seen running. Otherwise a single event might report
+    // both states.
     let go = cluster.path("go");
     let line = format!(
         "while [ ! -e {} ]; do sleep 0.1; done; echo hi",
@@ -345,9 +348,9 @@ pub fn of_operators(comparison: &mut Comparison) {
     );
 }
 
-/// As with Mesos, each update of an agent also contains the task's latest state. If the task has
-/// already ended when `TASK_RUNNING` is reported, subscribers receive the new state with the status
-/// of that update.
+/// As in Mesos, each status update from an agent also carries the task's latest state. If the task
+/// has already finished when `TASK_RUNNING` is reported, subscribers receive the terminal state
+/// together with the `TASK_RUNNING` status.
 #[test]
 fn an_end_told_along_with_a_start_comes_with_that_word() {
     let cluster = super::start(&[]);

@@ -1,4 +1,4 @@
-//! Messages advise only flags that `--help` lists.
+//! Tests that error messages suggest only flags that `--help` lists.
 
 use crate::support::{Directory, tepui};
 use std::collections::BTreeSet;
@@ -16,8 +16,8 @@ const SKIPPED: [&str; 7] = [
     "tests.rs",
 ];
 
-/// The flags that follow a space or a bracket. Arguments for other programs follow a quotation
-/// mark.
+/// Finds the flags in `text` that follow a space or a bracket. This skips arguments for other
+/// programs, which follow a quotation mark.
 fn flags(text: &str) -> impl Iterator<Item = &str> {
     let is_part = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-_".contains(c);
     let words = text
@@ -37,7 +37,7 @@ fn search(path: &Path, listed: &BTreeSet<String>, unknown: &mut Vec<String>) {
         let text = fs::read_to_string(path).unwrap();
         let lines = text.lines().take_while(|line| *line != "#[cfg(test)]");
         let code = lines.filter(|line| !line.trim_start().starts_with("//"));
-        // Only Tepui's flags have underscores.
+        // Check only flags with underscores, because other programs' flags have none.
         let named = code.flat_map(flags).filter(|flag| flag.contains('_'));
         let missing = named.filter(|flag| !listed.contains(*flag));
         unknown.extend(missing.map(|flag| format!("{}: --{flag}", path.display())));
@@ -52,7 +52,8 @@ fn every_flag_that_a_message_names_is_in_the_manual() {
     let mut listed = BTreeSet::new();
     for page in fs::read_dir(manual).unwrap() {
         let page = fs::read_to_string(page.unwrap().path()).unwrap();
-        // A page has a flag's own entry in bold.
+        // Collect only the flags in bold, which is how a man page marks the entry that defines a
+        // flag.
         let page = page
             .replace(' ', "~")
             .replace(r"\fB", " ")

@@ -1,9 +1,10 @@
-//! Runs the guides as their readers do.
+//! Runs the commands in the guides, as a reader would.
 //!
-//! In a tutorial, each `sh` block is a script. All of them run in order, in one directory.
-//! - A script that begins with [`STAYS`] keeps running beside those after it.
-//! - A `text` block directly below a script shows its output. The test repeats the script until it
-//!   succeeds and its output has the same words, because a reader who looks too early looks again.
+//! In a tutorial, each `sh` block is a script. The scripts run in order, in one directory.
+//! - A script that begins with [`STAYS`] keeps running in the background while the later ones run.
+//! - A `text` block directly below a script shows its expected output. The test repeats the script
+//!   until it succeeds and its output has the same words, as a reader would retry a command that
+//!   ran too early.
 //! - Numbers, times and ids differ from run to run, so words with digits are not compared.
 
 mod messages;
@@ -106,7 +107,7 @@ fn commands_and_flags_in_the_guides_exist() {
     let mut problems = Vec::new();
     for line in pages.iter().flat_map(|page| commands(page)) {
         let words = line.split_whitespace().skip(1);
-        // What follows belongs to another program.
+        // Stop at `--` or a pipe, because the words after it belong to another program.
         let words: Vec<&str> = words
             .take_while(|w| !["--", "|", "||"].contains(w))
             .collect();
@@ -163,7 +164,7 @@ fn shell(directory: &Path, file: &Path, log: &Path) -> Command {
 
 /// The `sh` blocks of a guide, each with the output that is shown below it.
 fn scripts(guide: &str) -> Vec<(&str, &str)> {
-    // Prose and blocks in turn.
+    // Splitting at the fences gives alternating prose and code blocks.
     let parts: Vec<&str> = guide.split("```").collect();
     let mut scripts = Vec::new();
     for place in (1..parts.len()).step_by(2) {
@@ -179,7 +180,7 @@ fn scripts(guide: &str) -> Vec<(&str, &str)> {
     scripts
 }
 
-/// The lines in `sh` and `console` blocks and the code in the text that begin with `tepui`.
+/// Extracts the `tepui` commands from a guide's `sh` blocks, `console` blocks and inline code.
 fn commands(guide: &str) -> Vec<String> {
     let mut commands = Vec::new();
     for (place, part) in guide.split("```").enumerate() {
@@ -203,7 +204,8 @@ fn commands(guide: &str) -> Vec<String> {
     commands
 }
 
-/// The words without digits, in the singular: hosts differ in their number of CPUs.
+/// Returns the words that contain no digits, in singular form, because hosts differ in their number
+/// of CPUs.
 fn words(output: &str) -> BTreeSet<&str> {
     output
         .split(|c: char| !c.is_ascii_alphanumeric())
@@ -212,8 +214,8 @@ fn words(output: &str) -> BTreeSet<&str> {
         .collect()
 }
 
-/// The guide with loopback addresses that only this process uses, so that the default ports are
-/// free, and with a free port for the server.
+/// Rewrites the guide to use loopback addresses that are unique to this process, so that the
+/// default ports are free. The web server also gets a free port.
 fn with_own_addresses(guide: &str) -> String {
     let [_, _, high, low] = std::process::id().to_be_bytes();
     let server = (SERVER_PORT..SERVER_PORT + SERVER_PORTS).find(is_free);

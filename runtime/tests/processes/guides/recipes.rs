@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use toml::Table;
 
-/// The files that set a host up with `tepui init` or `tepui join`, and leave `node.toml` alone.
+/// The deployment files that set up a host with `tepui init` or `tepui join`, and do not edit
+/// `node.toml`.
 const WITH_INIT: [(&str, &str); 5] = [
     ("chef/tepui/recipes/default.rb", "['init']"),
     ("cloud/host.py", r#"run("tepui", "init""#),
@@ -16,11 +17,12 @@ const WITH_INIT: [(&str, &str); 5] = [
     ("vagrant/provision", "tepui init --no_start"),
 ];
 
-/// The other directories in `deploy`. The first two have their own tests. The package's units run
-/// what `node.toml` names, and those in `mesos` continue a cluster with Marathon's own settings.
+/// The other directories in `deploy`. The first two have their own tests. The units in `package`
+/// run whatever `node.toml` configures, and those in `mesos` take over an existing cluster with
+/// Marathon's own settings.
 const OTHERS: [&str; 6] = ["ansible", "image", "package", "mesos", "nagios", "trials"];
 
-/// Writes `node.toml` as the role does, without the rest of the role.
+/// An Ansible playbook that runs only the part of the role that writes `node.toml`.
 const PLAYBOOK: &str = r#"
 - hosts: tepui_masters
   gather_facts: false

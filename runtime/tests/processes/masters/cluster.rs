@@ -20,7 +20,7 @@ impl Masters {
         self.0.address(id - 1)
     }
 
-    /// `2=127.0.0.1:5051`.
+    /// Formats one entry of `--masters`, such as `2=127.0.0.1:5051`.
     pub fn member(&self, id: usize) -> String {
         self.0.members(&[id])
     }
@@ -86,9 +86,10 @@ impl Masters {
         });
     }
 
-    /// Sets a weight that the first of three masters certainly has on disk. The third is stopped,
-    /// so that both others must store the weight. The first leads: a leader has all entries of the
-    /// log, but the second could still lack some that it would need to apply this one.
+    /// Sets a weight, and guarantees that the first of the three masters has it on disk. The third
+    /// master is stopped, so both others must store the weight. The first is also made the leader:
+    /// a leader has all log entries, while a follower could lack earlier entries that it needs to
+    /// apply this one.
     pub fn set_weight_on_first(&mut self, role: &str) {
         self.set_weight("founded");
         self.kill(3);

@@ -38,7 +38,8 @@ fn a_follower_asks_the_next_leader_when_the_leader_stops() {
     let followers = [1, 2].map(|step| cluster.address((leader + step) % 3));
     let answers = AtomicUsize::new(0);
     let ask = |follower: &str, body: Option<serde_json::Value>| {
-        // Only a change that has reached the leader may fail.
+        // The errors that the client must not see. Only a change that has already reached the old
+        // leader may fail.
         let faults: &[&str] = match body {
             Some(_) => &["Connection refused"],
             None => &["does not answer", "is shutting down"],

@@ -6,7 +6,7 @@ use crate::support::{Running, tepui, until};
 use serde_json::Value;
 use tepui_testkit::node::Node;
 
-/// Starts a master without `--id`, and with a list without numbers.
+/// Starts a master without `--id`, and with a `--masters` list that has no ids.
 fn start(cluster: &mut Cluster, index: usize) {
     let mut command = tepui();
     let list = cluster.master_flag().replace("--master=", "--masters=");
@@ -16,7 +16,8 @@ fn start(cluster: &mut Cluster, index: usize) {
     cluster.masters[index].start();
 }
 
-/// Waits until the first master's log has this sentence, and checks its pages and the commands.
+/// Waits until the first master logs `sentence`, and then checks the explanation in its pages and
+/// in the commands' output.
 fn explains(cluster: &Cluster, sentence: &str) {
     let master = &cluster.masters[0];
     until(sentence, || {

@@ -128,7 +128,8 @@ fn a_wrong_list_is_refused_with_the_right_one() {
     let mut masters = Masters::new(4);
     (1..=3).for_each(|id| masters.start(id, &[1, 2, 3]));
     masters.set_weight("before");
-    // The other two are enough to store the weight. A master without a membership accepts any list.
+    // Wait for the third master, which was not needed to store the weight. Until it has stored the
+    // membership, it would accept any `--masters` list.
     until("the third master has stored the membership", || {
         has_learned_members(&masters.work_dir(3)).then_some(())
     });

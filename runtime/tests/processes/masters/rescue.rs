@@ -1,4 +1,5 @@
-//! The drills of `docs/cluster/masters.md` and `docs/cluster/backups.md`, command by command.
+//! Runs the procedures in `docs/cluster/masters.md` and `docs/cluster/backups.md`, command by
+//! command.
 
 use crate::masters::cluster::{Masters, has_weight, text};
 use crate::support::{tepui, until};
@@ -83,8 +84,8 @@ fn all_masters_are_lost() {
     }
 }
 
-/// After its registry was saved, the old cluster elected more leaders, whose ballots the agents
-/// have seen. The agents must accept the rescued cluster all the same.
+/// The old cluster holds more elections after its registry is saved, so the agents have seen higher
+/// ballots than the backup contains. They must accept the rescued cluster anyway.
 #[test]
 fn agents_follow_a_rescued_cluster() {
     let mut masters = Masters::new(1);
@@ -114,8 +115,8 @@ fn agents_follow_a_rescued_cluster() {
     masters.kill(1);
 
     let backup = masters.0.path("backup.tepui");
-    // The second time, the first rescued cluster has elected leaders too. The third time the source
-    // is a master's own disk, which has no snapshot yet.
+    // Rescue three times. By the second rescue, the agents have also seen the ballots of the first
+    // rescued cluster. The third rescue reads a master's own disk, which has no snapshot yet.
     for (times, from) in [(4, &backup), (5, &backup), (6, &masters.work_dir(1))] {
         let new = masters.0.path(format!("new-{times}"));
         masters.masters(&[

@@ -11,8 +11,8 @@ fn copy(from: &Path, to: &Path) {
     assert!(copied.unwrap().success());
 }
 
-/// The disk of the first master is replaced by an empty one, and the master is started with the
-/// flags of its first day, when it was the only one.
+/// The first master's disk is wiped, and the master is restarted with its original flags from when
+/// it was the only master.
 #[test]
 fn a_wiped_master_with_its_original_flags_does_not_stop_the_cluster() {
     let mut masters = Masters::new(3);
@@ -34,7 +34,8 @@ fn a_wiped_master_with_its_original_flags_does_not_stop_the_cluster() {
     masters.kill(1);
     std::fs::remove_dir_all(masters.work_dir(1)).unwrap();
 
-    // A file on the master's host shows that it was one of several masters.
+    // The master must notice, from a file on its host outside the work directory, that it used to
+    // be one of several masters.
     masters.start(1, &[1]);
     let (status, log) = masters.ended(1);
     assert_eq!(status, 2, "{log}");
@@ -44,8 +45,8 @@ fn a_wiped_master_with_its_original_flags_does_not_stop_the_cluster() {
     // Start the master as on another host, which does not have that file.
     let elsewhere = masters.0.path("elsewhere");
     masters.start_in(1, &[1], &elsewhere);
-    // Masters that connect before it has a cluster of its own are not refused. After a restart,
-    // they connect again.
+    // Wait until the master has formed its own cluster, and then restart it. Masters that connected
+    // before that were not refused, and the restart makes them connect again.
     until("it has begun", || {
         let whole = masters.0.masters[0].log_text();
         let life = whole.get(log.len()..)?;

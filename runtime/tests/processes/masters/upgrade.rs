@@ -12,8 +12,8 @@ use tepui_core::wire::{Format, VERSION};
 const ALL: [usize; 3] = [1, 2, 3];
 
 impl Masters {
-    /// Starts a master in this release or, with `previous`, in an earlier one. Waits until it
-    /// votes.
+    /// Starts a master as the current release or, if `previous` is set, as an earlier release.
+    /// Waits until it is a voter.
     fn start_master(&mut self, id: usize, previous: bool) {
         self.0.master_flags = flags(previous);
         self.start(id, &ALL);

@@ -44,8 +44,8 @@ fn listeners_that_have_left_take_no_places() {
     let cluster = Cluster::pair(&[], &["--resources=cpus:2;mem:512"]);
     let call = serde_json::json!({ "type": "SUBSCRIBE" });
     let subscribe = || Exchange::call(cluster.master(), "/api/v1", &call).status;
-    // No event is sent meanwhile. The master must notice by itself that the clients have
-    // disconnected.
+    // No event is sent during this loop, so the master must detect the disconnected clients without
+    // writing to them.
     for _ in 0..LISTENERS_MAX {
         subscribe();
     }

@@ -1,9 +1,10 @@
-//! The calls, in order. Each codec goes through all of them, and restores the state from before.
+//! The calls to test, in order. The whole list runs once per codec, so it ends by restoring the
+//! initial state.
 
 use crate::support::outcomes::{Step, settles, step};
 use serde_json::{Value, json};
 
-/// The text above the table.
+/// The text above the generated table in the documentation.
 pub const HEAD: &str = "\
 # The operator API of masters
 

@@ -6,7 +6,8 @@ use crate::support::framework::{little, task};
 use crate::support::{Running, tepui, until};
 use std::fs;
 
-/// Runs the first command that `tepui why NAME` advises, once it names this cause.
+/// Waits until `tepui why NAME` reports this cause, and then runs the first command that it
+/// suggests.
 fn follow_advice(cluster: &Cluster, name: &str, cause: &str) {
     let advice = until(&format!("the cause is {cause}"), || {
         let why = String::from_utf8(cluster.run(0, &["why", name]).stdout).unwrap();

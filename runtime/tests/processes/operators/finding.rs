@@ -41,14 +41,16 @@ fn no_command_waits_for_a_silent_master() {
         &cluster,
         &format!("context add lab {address},{}", cluster.master()),
     );
-    // A scheduler that chooses its first master at random would pass a single run half of the time.
+    // Run `execute` several times. A scheduler that picked its first master at random would pass a
+    // single run half of the time.
     for (line, code) in COMMANDS.iter().chain(&[(EXECUTE, 0); 6]) {
         let output = run(&cluster, line);
         assert_eq!(output.status.code(), Some(*code), "{line}: {output:?}");
         let errors = String::from_utf8_lossy(&output.stderr);
         assert!(!errors.contains("cannot query"), "{line}: {errors}");
     }
-    // A command waits for the response to a request, but not for the response to a probe.
+    // The unresponsive master must have received only health probes. A real request would have made
+    // the command wait for its response.
     silent.set_nonblocking(true).unwrap();
     let mut probes = 0;
     while let Ok((mut stream, _)) = silent.accept() {

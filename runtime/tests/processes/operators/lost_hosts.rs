@@ -50,7 +50,8 @@ fn the_instances_of_a_host_that_is_lost_with_the_leader_are_unknown_and_then_rep
         .position(|agent| agent.api.get("/state").json()["id"] == agent_id)
         .unwrap();
 
-    // The connection stays open, as it does after a power failure.
+    // Pause the agent instead of killing it, so that its connection stays open, as it would after a
+    // power failure.
     cluster.agents[lost].signal(Signal::SIGSTOP);
     until_says(&cluster, other, &["tasks"], "unknown");
     let status = until_says(&cluster, other, &["status"], "1 agent disconnected");
@@ -78,7 +79,8 @@ fn the_instances_of_a_host_that_is_lost_with_the_leader_are_unknown_and_then_rep
         (new["state"] == "TASK_RUNNING" && new["slaveId"] != agent_id).then_some(())
     });
 
-    // The registry keeps only the id of a gone agent.
+    // The registry stores only the id of a gone agent, but a new leader must still show its host
+    // name.
     let name = agent_row(&cluster, other, "unreachable")["hostname"].take();
     cluster.says(other, &["mark-gone", agent_id, "--yes"]);
     cluster.masters[leader].start();
@@ -116,7 +118,7 @@ fn a_copy_of_a_running_agent_is_refused_and_reported() {
     let agent = cluster.get(0, &format!("/tepui/v1/agents/{id}")).unwrap();
     assert_eq!(agent["address"], original);
 
-    // The original host may change its address.
+    // The original host is allowed to change its address, and must not be mistaken for a clone.
     clone.kill();
     cluster.agents[0].kill();
     let address = free_address();

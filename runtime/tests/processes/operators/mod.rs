@@ -25,7 +25,8 @@ fn subscribe(cluster: &Cluster) -> Framework {
 
 /// Three masters and an agent. The agent is in use, and the leader shows that all masters answer.
 pub fn start() -> Cluster {
-    // A busy host must not cause an election. A killed leader is still replaced at once.
+    // Use long timeouts, so that a busy host does not cause an election. A killed leader is still
+    // replaced immediately.
     let timeouts = ["--log_lease_timeout=5secs", "--log_election_timeout=6secs"];
     let mut cluster = Cluster::with_masters(3, &timeouts);
     cluster.add_agent(&["--resources=cpus:4;mem:1024;disk:1024"]);
@@ -54,7 +55,8 @@ fn any_master_shows_the_cluster_and_steers_it() {
     shop.until("cart.1", "TASK_RUNNING");
     shop.until("bad.1", "TASK_FAILED");
 
-    // A command right after a change shows it, also through a master that does not lead.
+    // A command that runs right after a change must show that change, even through a master that is
+    // not the leader.
     let tasks = cluster.says(other, &["tasks"]);
     assert!(tasks.contains("running  cart.1"), "{tasks}");
     assert!(tasks.contains("Command exited with status 3"), "{tasks}");

@@ -17,7 +17,7 @@ fn define(cluster: &Cluster, definition: &Value) {
     });
 }
 
-/// The exit code and the output of a command, as soon as that has `wanted`.
+/// Repeats a command until its output contains `wanted`. Returns its exit code and output.
 fn shows(cluster: &Cluster, master: usize, words: &[&str], wanted: &str) -> (i32, String) {
     until(&format!("{words:?} shows {wanted}"), || {
         let ran = cluster.run(master, words);
@@ -111,7 +111,7 @@ fn status_and_check_name_each_app_and_job_in_trouble_once() {
         Some(2)
     );
     cluster.says(0, &["rollback", "acme/basic-0", "--yes"]);
-    // The failed tasks are only a note now.
+    // The failed tasks are now only a note, not a problem, so the check passes.
     let check = ["check", "--ignore=disk"];
     assert_eq!(shows(&cluster, 0, &check, "TEPUI OK").0, 0);
     assert!(

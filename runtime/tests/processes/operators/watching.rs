@@ -16,7 +16,8 @@ use std::process::Command;
 fn prometheus_accepts_the_metrics() {
     let cluster = super::start();
     let mut launches = 0;
-    // On a loaded host the leader can change, and the next one has not seen the launch.
+    // Retry, because the leader can change on a loaded host, and the new leader has not timed the
+    // earlier launch.
     let text = until("the leader has timed a launch", || {
         launches += 1;
         let name = format!("--name=t{launches}");
@@ -106,10 +107,10 @@ fn alerts_come_when_they_should() {
     assert!(output.status.success(), "{said}{shown}");
 }
 
-/// The definitions of the package.
+/// The Nagios definitions that the package ships.
 const SHIPPED: &str = include_str!("../../../deploy/nagios/tepui.cfg");
 
-/// What Nagios' sample configuration defines.
+/// The objects that Nagios' sample configuration defines.
 const SAMPLE: &str = "
 define timeperiod {
   timeperiod_name 24x7
@@ -204,7 +205,7 @@ fn nagios_runs_the_check() {
         nagios_host("open", &format!("--master={}", open.master())),
         nagios_host("secure", &with_token),
     ];
-    // The file's intervals are minutes, and the test's are seconds.
+    // The shipped file checks every minute. Shorten the intervals to seconds for the test.
     let objects = objects.concat().replace("interval        1", "interval 5");
     fs::write(directory.path().join("objects.cfg"), objects).unwrap();
     let mut nagios = Command::new("nagios4");

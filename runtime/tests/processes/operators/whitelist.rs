@@ -21,7 +21,7 @@ fn the_whitelist_is_read_again_and_outlasts_the_leader() {
     let mut cluster = Cluster::new(3, None);
     let file = cluster.path("whitelist");
     let flag = format!("--whitelist=file://{}", file.display());
-    // A busy host must not cause an election.
+    // Use long timeouts, so that a busy host does not cause an election.
     cluster.start_masters(&[
         &flag,
         "--log_lease_timeout=5secs",
@@ -40,7 +40,8 @@ fn the_whitelist_is_read_again_and_outlasts_the_leader() {
     until_said(&cluster, 0, &["agents", "--state", "unlisted"], "localhost");
     until_said(&cluster, 0, &["status"], "1 agent not on the whitelist");
 
-    // Without the file, the last list applies. So the next leader must have kept its own.
+    // If the file is removed, the last list stays in effect. Check that every master has its own
+    // copy, so that this holds after a change of leader.
     until("all masters have read the file", || {
         (cluster.logs().matches("is empty, so no agent").count() == 3).then_some(())
     });
@@ -74,8 +75,8 @@ fn no_value_of_the_variable_stops_a_master() {
     }
 }
 
-/// Earlier releases ignored Mesos' variable, so a forgotten value must not stop the offers after an
-/// upgrade.
+/// Earlier releases ignored Mesos' environment variable for the whitelist. It must stay ignored, so
+/// that a forgotten value does not stop all offers after an upgrade.
 #[test]
 fn the_variable_of_mesos_is_not_read() {
     let mut cluster = Cluster::with_masters(1, &[]);

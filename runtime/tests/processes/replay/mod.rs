@@ -1,4 +1,5 @@
-//! The flight recorder: real clusters are gathered and replayed, and no secret is in the files.
+//! Tests the flight recorder: the recordings of real clusters are collected and replayed, and must
+//! contain no secrets.
 
 #![cfg(feature = "tools")]
 
@@ -18,10 +19,11 @@ use tepui_recorder::format::{self, Next, frame, read_frame};
 use tepui_recorder::{Listed, list};
 use tepui_testkit::client::Api;
 
-/// Each planted value begins with this, so that even its beginning is found.
+/// The prefix of every secret value planted by the test. Searching for the prefix also finds
+/// truncated values.
 const PLANTED: &str = "zq9Plant";
 
-/// The exit status, and all output.
+/// Runs `tepui sim`, and returns its exit status and all its output.
 fn sim(mut command: Command, words: &[&str], file: &Path) -> (i32, String) {
     let output = command.arg("sim").args(words).arg(file).output().unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
@@ -59,7 +61,7 @@ fn assert_hidden(files: &[PathBuf], values: &[&str]) {
         forms.push(each(|byte| format!("{byte:02x}")));
         forms.push(each(|byte| format!("{byte:02X}")));
         forms.push(each(|byte| format!("{byte}, ")));
-        // In base64, the form depends on the position of the value.
+        // The base64 form of a value depends on its offset modulo 3, so search for all three forms.
         for whole in (0..3).map(|skip| value[skip..].as_chunks::<3>().0.as_flattened()) {
             forms.extend([STANDARD_NO_PAD.encode(whole), URL_SAFE_NO_PAD.encode(whole)]);
         }
@@ -99,7 +101,7 @@ fn work(cluster: &Cluster, service: &Api, cron: &Api) {
         jobs[0]["successCount"] == 1
     });
     service.until("/v2/apps/web", "the new version runs", runs);
-    // The messages of their statuses quote the values.
+    // These apps fail in ways that put the planted values into their tasks' status messages.
     let mut fetches = app("/fetches", 0.1, 0);
     fetches["fetch"] = json!([{ "uri": format!("/missing/file?token={PLANTED}") }]);
     let path = format!("/?token={PLANTED}");
@@ -199,7 +201,8 @@ fn a_cluster_replays_after_a_failover_and_from_later_segments_and_shows_no_value
     let mut files: Vec<PathBuf> = directories.iter().flat_map(|one| segments(one)).collect();
     files.extend([file.clone(), page]);
     assert_hidden(&files, &[PLANTED]);
-    // The name beside the value is found, so the search can read these files.
+    // As a control, the variable's name must be found. This proves that the search can read the
+    // file's content.
     assert!(String::from_utf8_lossy(&fs::read(&file).unwrap()).contains("PASSWORD"));
     refusals(&fs::read(&file).unwrap(), &cluster.path("changed"));
 }
@@ -219,7 +222,7 @@ fn a_directory_stands_for_a_dead_master(cluster: &Cluster, dead: usize) {
     assert!(status == 1 && text.contains("Missing: "), "{text}");
 }
 
-/// Cuts, damages and falsifies a recording.
+/// Checks that truncated, damaged and falsified recordings are rejected.
 fn refusals(bytes: &[u8], file: &Path) {
     let check = |bytes: &[u8], code, expected: &str| {
         fs::write(file, bytes).unwrap();
@@ -239,7 +242,7 @@ fn refusals(bytes: &[u8], file: &Path) {
     check(&bytes[..end + 5], 0, "is truncated after");
     check(&start, 0, "no input to compare");
     replay(&[], Path::new("/dev/zero"), 2, &["not a regular file"]);
-    // A tick at time 0 without effects, at which the node panicked.
+    // Encode a tick at time 0 that has no effects and made the node panic.
     let panicked = frame(format::STEPS, &[0, 0, 0, 0, 0, 2]);
     check(&[&start[..], &panicked].concat(), 1, "the replay does not");
     check(&bytes[..start.len() - 5], 2, "before its first state");
@@ -248,7 +251,7 @@ fn refusals(bytes: &[u8], file: &Path) {
     let mut damaged = bytes.to_vec();
     damaged[end - 1] ^= 1;
     check(&damaged, 2, &format!("damaged after {} bytes", start.len()));
-    // A tick at time 0 that caused an effect with the checksum 0.
+    // Encode a tick at time 0 that caused one effect with the checksum 0.
     steps.splice(..0, [0, 0, 0, 0, 4, 0, 0, 0, 0, 0]);
     start.extend(frame(format::STEPS, &steps));
     check(&start, 1, "effect 1 differs");
@@ -314,7 +317,7 @@ fn a_secure_cluster_replays_its_permission_checks_and_shows_no_secret_or_token()
     );
 }
 
-/// The JSON here is what release 0.2.0 writes, with what a later one might add.
+/// The JSON in this test is what release 0.2.0 writes, plus fields that a later release might add.
 #[test]
 fn the_recording_of_another_release_has_a_page_and_names_that_release() {
     let header = r#"{"release":"9.1.0","commit":"abc","role":"master","node":"master-7",

@@ -1,5 +1,6 @@
-//! The simulator's faults for the recorder: its masters and agents are recorded in many short
-//! segments. A field that a state loses makes a later decision differ.
+//! Tests the recorder under the simulator's faults. Masters and agents are recorded in many short
+//! segments, each starting from a saved state. If saving the state loses a field, a later decision
+//! differs on replay.
 
 use crate::support::Directory;
 use serde::de::DeserializeOwned;

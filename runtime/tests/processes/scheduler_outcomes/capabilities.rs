@@ -23,7 +23,7 @@ fn without(capability: &str) -> Value {
     info
 }
 
-/// What `look` returns with and without a capability.
+/// Builds a table row from what `look` returns with and without a capability.
 fn row(place: &Place, capability: &str, look: impl Fn(&mut Session) -> String) -> Row {
     let seen = [info(&["dev"]), without(capability)].map(|info| {
         let mut session = Session::subscribe(place, &info);

@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 use tepui_mesos::media::Codec;
 use tepui_mesos::v1::scheduler::{Call, Event};
 
-/// How long to wait if no event is expected.
+/// How long to wait when checking that no event arrives.
 const SILENCE: Duration = Duration::from_millis(100);
 
-/// Stands for the end of a stream among its events.
+/// A pseudo-event that marks the end of the stream.
 pub const END: &str = "end of stream";
 
 /// Makes a call.
@@ -50,8 +50,8 @@ impl Stream {
         }
     }
 
-    /// Makes these events the next ones again. The end of an executor may arrive while the end of
-    /// its task is awaited.
+    /// Pushes these events back, so that they are read next. This is needed because an executor's
+    /// exit may be reported while the test is waiting for its task to finish.
     pub fn put_back(&mut self, events: Vec<Value>) {
         for event in events.into_iter().rev() {
             self.kept.push_front(event);
@@ -106,7 +106,7 @@ impl Stream {
         }
     }
 
-    /// An offer for which `good` holds. Others are passed to `decline`.
+    /// Waits for an offer that satisfies `good`. Other offers are passed to `decline`.
     pub fn offer(&mut self, good: impl Fn(&Value) -> bool, decline: impl Fn(&Value)) -> Value {
         let began = Instant::now();
         while began.elapsed() < WAIT_TIMEOUT {

@@ -1,4 +1,5 @@
-//! Calls about frameworks themselves: subscriptions, descriptions, suppressed roles, and their end.
+//! Tests the calls that manage a framework itself: subscribing, updating its description,
+//! suppressing roles, and teardown.
 
 use super::client::Stream;
 use super::session::{Place, Row, Session, shown};

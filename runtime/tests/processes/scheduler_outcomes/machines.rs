@@ -1,4 +1,5 @@
-//! Events that schedulers receive without having called, and their answers to them.
+//! Tests the events that schedulers receive without having made a call, and their responses to
+//! those events.
 
 use super::session::Session;
 use serde_json::{Value, json};
@@ -81,7 +82,7 @@ pub fn maintenance(session: &mut Session) {
     session.offer(|_| true);
 }
 
-/// The agent is marked as gone. The framework had an offer and the task `long` there.
+/// Marks the agent gone while the framework has an offer and the task `long` on it.
 pub fn gone(session: &mut Session) {
     let agent = json!({ "value": session.place.agent });
     let call = json!({ "type": "MARK_AGENT_GONE", "mark_agent_gone": { "agent_id": agent } });

@@ -21,7 +21,7 @@ use session::{Place, Row};
 use std::fmt::Write as _;
 use tepui_mesos::media::Codec;
 
-/// The text above the table.
+/// The text above the generated table in the documentation.
 const HEAD: &str = "\
 # The scheduler API of masters
 
@@ -40,7 +40,8 @@ column lists the events that follow on the framework's stream, except offers and
 
 const DOMAINS: [&str; 2] = ["near", "far"];
 
-/// A master and an agent of these resources, in different regions if the agent is `far`.
+/// Starts a master, and an agent with these resources. If `far` is set, they are in different
+/// regions.
 fn start(codec: Codec, resources: &str, far: bool) -> (Place, Cluster) {
     let [near, other] = DOMAINS.map(|region| {
         let name = format!(r#"{{"name":"{region}"}}"#);

@@ -1,4 +1,4 @@
-//! Reservations and volumes, with and without an operation id of the scheduler.
+//! Tests reservations and volumes, with and without an operation id set by the scheduler.
 
 use super::session::Session;
 use crate::support::framework::amount;
@@ -52,7 +52,7 @@ fn has(offer: &Value, amount: f64, volume: Option<&str>) -> bool {
 const FINISHED: &[&str] = &["UPDATE_OPERATION_STATUS OPERATION_FINISHED"];
 const ERROR: &[&str] = &["UPDATE_OPERATION_STATUS OPERATION_ERROR"];
 
-/// All rows. Leaves nothing reserved.
+/// Adds all table rows for operations. Leaves no resources reserved.
 pub fn rows(session: &mut Session) {
     reserve(session);
     feedback(session);

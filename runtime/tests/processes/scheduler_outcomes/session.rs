@@ -104,7 +104,8 @@ impl Session {
         text.replace(&self.framework_id, "FRAMEWORK")
     }
 
-    /// Sends a call, and adds a row with the events that follow. They must begin with `expected`.
+    /// Sends a call, and adds a table row with the events that follow it. The events must begin
+    /// with `expected`.
     pub fn say(&mut self, case: &str, call: Value, expected: &[&str]) -> Vec<Value> {
         let (status, text) = self.send(call.clone());
         let answer = format!("{status} {text}");

@@ -4,7 +4,7 @@ use super::session::{Session, accept, acknowledgement};
 use crate::support::framework::amount;
 use serde_json::{Value, json};
 
-/// A task that sleeps, with `changes`; null removes a field.
+/// A task that sleeps, with the fields in `changes` overridden. A null value removes a field.
 pub fn task(agent: &str, id: &str, changes: Value) -> Value {
     let mut task = json!({
         "name": id,
@@ -25,7 +25,7 @@ fn launch(tasks: Vec<Value>) -> Value {
 
 const INVALID: &[&str] = &["UPDATE TASK_ERROR REASON_TASK_INVALID"];
 
-/// All rows. Leaves the task `long` running.
+/// Adds all table rows for tasks. Leaves the task `long` running.
 pub fn rows(session: &mut Session) {
     good(session);
     offers(session);

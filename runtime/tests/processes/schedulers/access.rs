@@ -38,7 +38,8 @@ fn foreign_pages_and_clients_without_credentials_are_refused() {
                 .then_some(())
         });
     }
-    // A follower's own origin is foreign to the leader.
+    // A request with a follower's own `Origin` must succeed, although the leader would treat that
+    // origin as foreign.
     for Api(address) in instances.iter().map(|instance| &instance.api) {
         let origin = format!("Origin: http://{address}");
         let api = Api(address.clone());
@@ -49,7 +50,8 @@ fn foreign_pages_and_clients_without_credentials_are_refused() {
 
 #[test]
 fn a_local_cluster_serves_both_apis_also_if_the_usual_ports_are_taken() {
-    // If this fails, another program holds the port, which has the same effect.
+    // Occupy the default ports. If that fails, another program already holds them, which works just
+    // as well.
     let _taken = [8080, 4400].map(|port| std::net::TcpListener::bind(("127.0.0.1", port)));
     let directory = Directory::new();
     let flags = ["--agents=1", "--resources=cpus:2;mem:512;disk:512"];

@@ -16,7 +16,7 @@ use tepui_testkit::client::Api;
 use tepui_testkit::docker::Engine;
 use tepui_testkit::registry::{Builder, Registry};
 
-/// The time in `seconds` from now, as schedules write it.
+/// The time `seconds` from now, in the format used in schedules.
 fn from_now(seconds: i64) -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     tepui_jobs::format_utc(Wall(now.as_millis() as i64 + seconds * 1000))
@@ -61,7 +61,7 @@ fn the_jobs_that_users_post_first_run() {
     let site = Cluster::start(1, 1);
     let cron = site.cron(&[]);
     let service = site.service(&[&format!("--cron={}", cron.api.0)]);
-    // Dates, paths and waiting times are replaced.
+    // Run the script with its dates, paths and waiting times replaced.
     let script = site.path("hello-chronos.sh");
     fs::write(
         &script,

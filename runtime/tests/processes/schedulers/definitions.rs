@@ -1,4 +1,5 @@
-//! How `tepui run` handles a first definition: its user, and the hints about it.
+//! Tests how `tepui run` handles a new definition: which user its tasks run as, and which hints are
+//! shown.
 
 use super::pages::{file, run, says};
 use crate::support::cluster::Cluster;
@@ -42,7 +43,7 @@ fn schedulers_that_are_root_run_plain_tasks_but_not_as_root() {
         "{errors}"
     );
 
-    // These commands post the job as they have read it.
+    // `disable` and `enable` read the job and post it back, which must not change its user.
     let job = json!({ "name": "who", "command": "id -un", "manual": true, "retries": 0 });
     says(&site, &["run", &file(&site, &job)]);
     says(&site, &["disable", "who", "--yes"]);

@@ -144,7 +144,8 @@ fn kill_agent(site: &mut Cluster, tasks: &Value) -> Value {
         .collect();
     assert!(!ports.is_empty());
     agent.kill();
-    // On a busy machine, a killed process accepts connections until it is scheduled again.
+    // Wait for the processes to exit. On a busy machine, a killed process's socket keeps accepting
+    // connections until the kernel schedules the process again.
     until("the agent's instances have ended", || {
         let processes = processes_with(&work_dir);
         kill_processes_with(work_dir.as_ref());
@@ -154,7 +155,7 @@ fn kill_agent(site: &mut Cluster, tasks: &Value) -> Value {
     state["id"].clone()
 }
 
-/// Without this, the masters would wait for the agent for minutes.
+/// Marks the agent gone. Otherwise the masters would wait several minutes for it to return.
 fn mark_gone(site: &Cluster, agent_id: &Value) {
     let gone = json!({ "type": "MARK_AGENT_GONE",
                        "mark_agent_gone": { "agent_id": { "value": agent_id } } });
@@ -180,8 +181,8 @@ fn until_named(dns_port: u16, tasks: &[Value]) {
     });
 }
 
-/// Starts the rolling update, and delays the reload of HAProxy for longer than the first tasks
-/// drain.
+/// Starts the rolling update, and delays HAProxy's reload for longer than the drain time of the
+/// first tasks.
 fn upgrade_with_late_reload(api: &Api, haproxy: &Running, app: &Value) {
     api.until("/v2/balancers", "HAProxy is registered", |all| {
         all["balancers"][0].is_object()

@@ -1,4 +1,5 @@
-//! Every instance answers, the leadership moves, and nothing that was acknowledged is lost.
+//! Tests scheduler failover: every instance handles requests, a new leader is elected, and no
+//! acknowledged change is lost.
 
 use crate::support::cluster::{Cluster, leader_of};
 use crate::support::{alone, until};
@@ -26,8 +27,8 @@ fn names(api: &Api) -> BTreeSet<String> {
         .collect()
 }
 
-/// Sends `signal` to the leader. Returns its index, and the time until another instance has stored
-/// a job.
+/// Sends `signal` to the leading instance. Returns that instance's index, and how long it took
+/// until another instance had stored a job.
 fn depose(instances: &[Node], signal: Signal, name: &str) -> (usize, Duration) {
     let leader = leader_of(instances);
     let other = &instances[(leader + 1) % instances.len()].api;
@@ -58,7 +59,8 @@ fn every_instance_answers_and_the_leadership_moves() {
     names(&instances[killed].api);
 
     let (paused, _) = depose(&instances, Signal::SIGSTOP, "during pause");
-    // The paused leader finds this request when it continues. It must not use its old state.
+    // The paused leader receives this request when it resumes, and must not answer it from its
+    // stale state.
     let read = instances[paused]
         .api
         .begin("GET", "/scheduler/job/during%20pause", &[], "");
@@ -85,7 +87,8 @@ fn the_leadership_moves_in_time() {
     let mut instances = [site.cron(&[]), site.cron(&[]), site.cron(&[])];
     let mut are_in_time = true;
     for (signal, limit_ms) in [(Signal::SIGKILL, 1_000), (Signal::SIGSTOP, 5_000)] {
-        // With the master, both leaders were on the host that fails.
+        // `with_master` simulates the failure of a host that ran both the leading scheduler
+        // instance and the leading master.
         for (what, with_master) in [("instance", false), ("instance and master", true)] {
             let mut times = Vec::new();
             for _ in 0..4 {
@@ -146,14 +149,15 @@ fn acknowledged_jobs_survive_the_death_of_all_processes() {
     assert!(lost.is_empty(), "lost: {lost:?}");
 }
 
-/// Sends all requests before it reads the first answer, every tenth through a follower. Every
-/// hundredth is invalid.
+/// Sends all requests before reading any response. Every tenth request goes through a follower, and
+/// every hundredth is invalid.
 #[test]
 fn ten_thousand_posts_at_once_are_all_answered() {
     let count = 10_000;
     let _alone = alone();
     let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    // The other tests of this process need files too.
+    // Use at most three quarters of the open file limit, because other tests in this process need
+    // files too.
     let at_once = count.min(files as usize / 4 * 3);
     let site = Cluster::start(1, 0);
     let instances = [site.cron(&[]), site.cron(&[])];

@@ -1,10 +1,11 @@
-//! What masters do for schedulers: pass on a password, find their APIs, and forget their states.
+//! Tests what masters do for schedulers: forwarding a password, finding their APIs, and deleting
+//! their stored state.
 
 use crate::support::cluster::Cluster;
 use crate::support::{tepui, until};
 use serde_json::json;
 
-/// The exit code, and both outputs.
+/// Runs a command, and returns its exit code, stdout and stderr.
 fn run(site: &Cluster, login: &str, words: &[&str]) -> (i32, String) {
     let mut command = tepui();
     command.args(words).arg(site.master_flag());

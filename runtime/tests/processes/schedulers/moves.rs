@@ -19,7 +19,7 @@ fn app(id: &str, cpus: u32, instances: u32) -> Value {
     json!({ "id": id, "cmd": "sleep 600", "cpus": cpus, "mem": 32, "instances": instances })
 }
 
-/// How many tasks of an app each agent has, the fewest first.
+/// The number of the app's tasks on each agent, in ascending order.
 fn spread(api: &Api, app: &str) -> Vec<usize> {
     let mut tasks = api.get(&format!("/v2/apps/{app}?embed=tepui")).json()["app"]["tasks"].take();
     let tasks = tasks.as_array_mut().unwrap();

@@ -1,4 +1,4 @@
-//! What `tepui run` reports to a pipeline, and pods in the commands.
+//! Tests the results that `tepui run` reports to a CI pipeline, and how the commands handle pods.
 
 mod rollouts;
 
@@ -10,7 +10,8 @@ use serde_json::json;
 #[test]
 fn a_broken_version_returns_and_a_good_one_is_promoted() {
     let site = Cluster::start(1, 1);
-    // A deadline must be longer than the time after which a task counts as ready.
+    // Shorten the minimum uptime, because the short deployment deadlines below must still be longer
+    // than it.
     let service = site.service(&["--task_min_uptime=200"]);
     let master = &site.masters[0].api;
     master.until("/tepui/v1/apps", "the scheduler is found", |_| true);
@@ -24,7 +25,7 @@ fn a_broken_version_returns_and_a_good_one_is_promoted() {
     let app = || service.api.get("/v2/apps/web").json()["app"].take();
     assert_eq!(deploy("cpus: 0.1\nenv: {V: 1.10}").0, 0);
 
-    // No agent has so many CPUs.
+    // Request more CPUs than any agent has, so that the deployment cannot succeed.
     let (code, errors) = deploy("cpus: 640\nrollout: {deadlineSeconds: 1}");
     assert!(
         code == 6 && errors.contains("rolled back"),
@@ -57,7 +58,7 @@ fn a_broken_version_returns_and_a_good_one_is_promoted() {
     );
     assert!(!says(&site, &["status"]).contains("deployment of /web"));
 
-    // A pipeline that is repeated fails again.
+    // Rerunning a failed pipeline with the same definition must fail again.
     let stuck = "cpus: 640\nrollout: {deadlineSeconds: 1, autoRevert: false}";
     assert_eq!([deploy(stuck).0, deploy(stuck).0], [1, 1]);
     let (code, errors) = deploy("cpus: 0.3\nrollout: {canaries: 1}\n---\nid: later\ncmd: sleep 9");
@@ -115,7 +116,8 @@ fn a_pod_is_changed_by_the_commands_of_apps() {
     let logs = says(&site, &["logs", instances[0]["id"].as_str().unwrap()]);
     assert!(logs.contains("from-a") && logs.contains("from-b"), "{logs}");
 
-    // What the editor shows can be sent back, and then replaces no task.
+    // Deploying the definition that the API returns for the pod must be a no-op: no instance starts
+    // or stops.
     let shown = || master.get("/tepui/v1/apps/shop%2Fpair").json()["definition"].take();
     let (_, same, warnings) = run(&site, &["run", &file(&site, &shown()), "--dry-run"]);
     assert!(same.contains("No instance starts or stops"), "{same}");

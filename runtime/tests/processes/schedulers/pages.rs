@@ -50,7 +50,8 @@ fn an_app_is_created_changed_rolled_back_and_destroyed() {
             .contains("path=stdout")
     );
 
-    // What the editor shows can be sent back, and then replaces no task.
+    // Deploying the definition that the API returns for the app must be a no-op: no instance starts
+    // or stops.
     let mut app = shown()["definition"].take();
     let (_, same, warnings) = run(&site, &["run", &file(&site, &app), "--dry-run"]);
     assert!(same.contains("No instance starts or stops"), "{same}");
@@ -95,7 +96,8 @@ fn an_app_is_created_changed_rolled_back_and_destroyed() {
 #[test]
 fn a_version_that_dies_at_once_replaces_nothing_and_is_never_returned_to() {
     let site = Cluster::start(1, 1);
-    // No task reaches its minimum uptime during the test, however late its exit is reported.
+    // Use a very long minimum uptime, so that a crashing task never counts as ready, even if its
+    // exit is reported late.
     let service = site.service(&["--task_min_uptime=3600000"]);
     let master = &site.masters[0].api;
     master.until("/tepui/v1/apps", "the scheduler is found", |_| true);
@@ -180,7 +182,8 @@ fn a_read_waits_for_the_next_instance_of_a_scheduler() {
     leader.kill();
     let began = Instant::now();
     let answer = master.get("/tepui/v1/apps");
-    // On a loaded machine, the change may take longer than a master waits.
+    // On a loaded machine the master may time out waiting for the scheduler, so allow a failure
+    // after that timeout.
     let has_waited = began.elapsed() >= Duration::from_secs(2);
     assert!(answer.status == 200 || has_waited, "{}", answer.text());
 }

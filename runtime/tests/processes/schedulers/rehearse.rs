@@ -1,12 +1,12 @@
-//! Rehearsals of a live cluster, which are then carried out on it.
+//! Rehearses changes on a live cluster, and then applies them to compare the results.
 
 use super::pages::{file, run, says};
 use crate::support::cluster::Cluster;
 use crate::support::until;
 use serde_json::json;
 
-/// The scheduler requires no minimum uptime, so only a program that is ready immediately avoids an
-/// outage.
+/// The flag for apps that are healthy as soon as they start. The scheduler in these tests has no
+/// minimum uptime, so any slower app would have an outage in the rehearsal.
 const AT_ONCE: &str = "--healthy-after=0s";
 
 #[test]
@@ -78,7 +78,8 @@ fn a_program_that_has_just_crashed_leaves_no_verdict() {
     let service = site.service(&["--task_min_uptime=0"]);
     let master = &site.masters[0].api;
     master.until("/tepui/v1/apps", "the scheduler is found", |_| true);
-    // With this factor, no crash counts as a repeated one.
+    // With a `backoffFactor` of 1, the launch delay does not grow, so no crash counts as a repeated
+    // one.
     let app = json!({
         "id": "once", "cmd": "sleep 3; exit 1", "cpus": 0.1, "mem": 32, "backoffFactor": 1,
     });

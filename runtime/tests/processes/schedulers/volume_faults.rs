@@ -54,7 +54,8 @@ impl Site {
         });
     }
 
-    /// The backoff after this failure is longer than a test waits.
+    /// Makes the app's task fail to start. The launch backoff after this failure is longer than the
+    /// test's timeout.
     fn fail_to_start(&self, service: &Api) -> String {
         says(&self.0, &["scale", "db", "1", "--yes", "--no-wait"]);
         until("the launch fails", || {

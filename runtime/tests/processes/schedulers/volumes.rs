@@ -87,7 +87,8 @@ impl Database {
         });
     }
 
-    /// That version has a smaller volume, but the volume keeps its size.
+    /// Rolls back to the app's first version, which specifies a smaller volume. The volume must
+    /// keep its current size.
     fn visit_the_first_version(&self) {
         let versions = (self.site.operator()).get(self.site.service(), "/v2/apps/shop/db/versions");
         let first = json!({ "version": versions.json()["versions"][2] });
@@ -107,7 +108,8 @@ impl Database {
         self.deploy(384, 128);
     }
 
-    /// After a restore: first the replaced volume returns, and then the restored one.
+    /// After a restore, uses the web UI to switch back to the replaced volume, and then to the
+    /// restored volume again.
     fn recover_twice_in_the_web_ui(&self) {
         for count in ["0", "20000"] {
             let id = self.volumes("replaced")[0]["id"].take();
@@ -115,7 +117,8 @@ impl Database {
             let operator = self.site.operator();
             (operator.post(self.site.master(), "/tepui/v1/change", &change)).expect(200);
             until("the other volume serves", || {
-                // In this order, the only task cannot be the one on the replaced volume.
+                // Read the volume's state before the app's tasks. The single task seen afterwards
+                // then cannot be the old task on the replaced volume.
                 let is_used = self.volumes("used").iter().any(|one| one["id"] == id);
                 let app = operator.get(self.site.service(), "/v2/apps/shop/db").json();
                 (is_used
@@ -214,7 +217,7 @@ fn is_empty(directory: &Path) -> bool {
     fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_none())
 }
 
-/// Restarts the agent while it fills a spare, and returns that.
+/// Restarts the agent while it is filling a spare volume, and returns that volume.
 fn kill_during_a_fill(site: &mut Cluster, service: &Api, archive: &[u8]) -> Value {
     let volumes = site.path("agent/volumes");
     let wanted = json!({ "appId": "/notes", "agentId": site.agent_id() });
@@ -251,10 +254,10 @@ fn begin_a_save(site: &Cluster, path: &str) -> Option<(Connection, Response)> {
     (head.status == 200).then_some((connection, head))
 }
 
-/// Ctrl-C leaves no file.
+/// Checks that interrupting a save with Ctrl-C leaves no file behind.
 fn interrupt_a_save(site: &Cluster, volume: &Value) {
     let directory = tempfile::tempdir().unwrap();
-    // The save waits while the agent makes as many transfers as it can.
+    // Occupy all of the agent's transfer slots, so that the save blocks until it is interrupted.
     let live = format!("{}&live=true", endpoint(volume));
     let _stalled = [(); 4].map(|()| until("a transfer begins", || begin_a_save(site, &live)));
     let mut save = tepui();
@@ -303,7 +306,7 @@ fn interrupted_transfers_leave_the_data_whole() {
 
     interrupt_a_save(&site, &old);
 
-    // A task starts during a save.
+    // Test a task that starts while the volume is being saved.
     says(&site, &["scale", "notes", "0", "--yes"]);
     let (mut saving, mut answer) = until("the volume is free", || {
         begin_a_save(&site, &endpoint(&old))
@@ -312,7 +315,7 @@ fn interrupted_transfers_leave_the_data_whole() {
     answer.read_body(&mut saving.reader).unwrap();
     assert!(answer.body.ends_with(b"a task has started on the volume"));
 
-    // The file is cut off.
+    // Test a truncated archive.
     fs::write(site.path("half.tar"), &archive[..archive.len() / 2]).unwrap();
     let half = site.path("half.tar").display().to_string();
     let (code, _, errors) = run(&site, &["volumes", "restore", "notes", &half, "--yes"]);
@@ -323,7 +326,8 @@ fn interrupted_transfers_leave_the_data_whole() {
     assert!(!directory(&spare["id"]).exists());
     assert_eq!(listed(&site, "used")[0]["id"], old["id"]);
 
-    // The command goes through now, and a task of another user gets the restored directory.
+    // Now the restore succeeds. A task that runs as another user must then own the restored
+    // directory.
     site.until_agents();
     says(&site, &["volumes", "restore", "notes", &saved, "--yes"]);
     app["user"] = json!("daemon");

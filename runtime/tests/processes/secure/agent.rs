@@ -57,7 +57,7 @@ fn a_task_has_only_the_permissions_of_its_own_executor() {
     }
     nests_only_in_its_own_container(&own, &other);
 
-    // Neither a command task nor another program of the host is an executor.
+    // Neither a command task nor another program on the host may use the executor API.
     for call in [own.message(), plain.call("SUBSCRIBE", json!({}))] {
         assert_eq!(plain.post(EXECUTOR, &call, ""), 401);
         Identity::default()
@@ -175,7 +175,8 @@ fn an_executor_keeps_its_stream_when_its_cluster_becomes_secure() {
     assert!(!own.sandbox.join("ended").exists());
 }
 
-/// The app `/shop/web`, and a foreign framework's task whose id looks like that of a shop's app.
+/// Starts the app `/shop/web`, and a task of another framework whose id imitates that of an app in
+/// `/shop`.
 fn shop_and_bank(cluster: &SecureCluster) -> (Puppet, Puppet, Framework) {
     let line = &command_task("")["command"]["value"];
     let app = json!({ "id": "/shop/web", "cmd": line, "cpus": 0.1, "mem": 32, "user": "nobody" });
@@ -235,7 +236,8 @@ fn a_principal_views_and_enters_only_its_own_tasks() {
     reads_only_its_own_files(agent, &viewer, &shop, &bank);
     enters_only_its_own_tasks(&cluster, &viewer, &shop, &bank);
 
-    // Under another name, the agent has no record of the sandbox.
+    // Check that the sandbox of a finished task is found only by a caller with permission on its
+    // role. Then rename the sandbox, so that the agent has no record of it.
     framework.call("KILL", json!({ "task_id": { "value": bank.name } }));
     framework.until(&bank.name, "TASK_KILLED");
     let permissions = json!({ "may": ["view"], "roles": ["bank"] });
@@ -326,7 +328,8 @@ fn enters_only_its_own_tasks(
     until("the program runs", || {
         (exec(&runner, &[]) == "inside\n").then_some(())
     });
-    // The task's environment contains its secrets, so another user needs both permissions.
+    // Running a program as another user requires permission for both that user and the task's own
+    // user, because the task's environment contains its secrets.
     for token in [&runner, &stranger] {
         let refused = exec(token, &["--user=daemon"]);
         assert!(

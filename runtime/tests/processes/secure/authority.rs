@@ -54,7 +54,7 @@ fn until_expired(directory: &Path) {
     });
 }
 
-/// `token` with another digit at the end of one of its parts.
+/// Returns `token` with the last digit of one of its parts changed.
 fn changed(token: &str, part: usize) -> String {
     let mut parts: Vec<String> = token.split('_').map(String::from).collect();
     let last = parts[part].pop();
@@ -104,7 +104,8 @@ fn each_token_that_cannot_be_used_is_refused_with_its_own_cause() {
         refused(cluster.bearer(token).get(master, api::WHOAMI), 401, cause);
     }
 
-    // A master's public key gets no cluster key, and no certificate, without its private key.
+    // A caller that presents a master's public key, but lacks the private key, must get neither the
+    // cluster key nor a certificate.
     let key = Directory::new(cluster.hosts[0].path("security"))
         .key()
         .unwrap();
@@ -286,7 +287,8 @@ fn hosts_renew_while_they_run_and_after_they_have_missed_their_expiry_and_a_rota
     });
     let is_done = |status: &Value| is_at(3)(status) && status["behind"] == json!([]);
     until_answer("no host is behind", leader, (api::STATUS, None), is_done);
-    // The master may have stopped before it stored that the previous CA is retired.
+    // Retry, because the master may have stopped before it stored the retirement of the previous
+    // CA.
     until("both trust the same CA", || {
         (stored(&second).authorities == stored(&first).authorities).then_some(())
     });

@@ -1,4 +1,4 @@
-//! Other programs use a secure cluster with the settings of the guide.
+//! Tests that third-party clients can use a secure cluster with the settings in the guide.
 
 use crate::support::cluster::free_address;
 use crate::support::needs::{available, python_with};

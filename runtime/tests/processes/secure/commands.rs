@@ -25,7 +25,7 @@ fn says(command: Command, line: &str) -> String {
     ends(command, line, 0).0
 }
 
-/// The binary of a user who has stored nothing yet.
+/// A `tepui` command for a user who has no stored token or context.
 fn stranger(cluster: &SecureCluster) -> Command {
     let mut command = tepui();
     command.env("XDG_CONFIG_HOME", cluster.path("stranger"));
@@ -48,7 +48,7 @@ fn names(lines: &str, key: &str) -> Vec<String> {
 #[test]
 fn client_commands_work_with_a_token_and_suggest_a_fix_without_one() {
     let mut cluster = SecureCluster::start(&[]);
-    // Tasks must run on the second host, because only its agent receives tickets.
+    // Force tasks onto the second host, because only its agent is sent tickets.
     cluster.says(&["deactivate", "127.0.0.1", "--yes"]);
     cluster.join("agent", &["--set=agent.task_users=root"]);
     let master = cluster.master();

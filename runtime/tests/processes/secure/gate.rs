@@ -1,4 +1,5 @@
-//! The gate in front of every server: routes, streams, floods and the audit log.
+//! Tests the access check in front of every server: routes, streams, request floods and the audit
+//! log.
 
 use crate::support::WAIT_TIMEOUT;
 use crate::support::secure::{SecureCluster, basic};
@@ -50,7 +51,8 @@ fn body_for(path: &str) -> Value {
     }
 }
 
-/// Whether `answer` is the `refusal`, or the route is one of those above.
+/// Whether `answer` has the status `refusal`, or else is allowed because its route is in one of the
+/// lists above.
 fn is_expected(path: &str, who: &str, refusal: u16, answer: &Response) -> bool {
     let is = |list: &[&str]| list.iter().any(|own| path.ends_with(own));
     let has_name = refusal == 403;
@@ -203,12 +205,13 @@ fn a_stream_ends_when_its_token_expires(cluster: &SecureCluster) {
         (Response::read_head(&mut stream.reader).ok()?.status == 200)
             .then(|| (stream, viewer.clone()))
     });
-    // Heartbeats would keep a plain read waiting forever.
+    // Read in a loop with a deadline. Heartbeats keep arriving, so a single read to the end would
+    // never time out.
     let end = until("the stream is cut", || {
         read_record(&mut stream.reader).err()
     });
     assert_ne!(end.kind(), std::io::ErrorKind::WouldBlock);
-    // The master remembers that it has checked this token.
+    // Retry, because the master caches the result of checking a token.
     until("the token is refused", || {
         (viewer.get(cluster.master(), "/state").status == 401).then_some(())
     });
@@ -217,7 +220,8 @@ fn a_stream_ends_when_its_token_expires(cluster: &SecureCluster) {
 /// Begins requests without sending their bodies, until a further one is refused.
 fn flood(who: &Identity, master: &str, path: &str) -> Vec<Connection> {
     const THREADS: usize = 16;
-    // A body has a time limit, so the slow handshakes are done before the first request begins.
+    // Open all connections before starting any request. TLS handshakes are slow, and an unfinished
+    // body times out.
     let open = |_| {
         let mut connection = Connection::open_as(who, master, WAIT_TIMEOUT).unwrap();
         connection.ask("GET", "/health", &[], b"").unwrap();
@@ -237,7 +241,8 @@ fn flood(who: &Identity, master: &str, path: &str) -> Vec<Connection> {
     };
     held.iter_mut().for_each(begin);
     until("the flood is refused", || {
-        // The last probe may have taken the place of a request.
+        // Add another request on each attempt, because the previous probe may have taken the slot
+        // of one of the flood's requests.
         let mut one_more = open(0);
         begin(&mut one_more);
         held.push(one_more);

@@ -9,7 +9,7 @@ use tepui_testkit::identity::saved_token;
 use tepui_testkit::network::Network;
 use tepui_testkit::node::Node;
 
-/// The words after `tepui` of the line that `tepui init` has printed for more hosts.
+/// The arguments of the `tepui join` command that `tepui init` printed.
 fn join_line(cluster: &SecureCluster) -> Vec<String> {
     let printed = cluster.hosts[0].printed();
     let line = printed
@@ -280,7 +280,7 @@ fn an_agent_and_a_master_that_are_started_with_flags_join_with_a_token() {
 
 #[test]
 fn a_host_starts_again_without_arguments_and_keeps_its_tasks() {
-    // This is the second value of that flag, and the last one counts.
+    // The test cluster already sets this flag. The last value wins.
     let mut cluster = SecureCluster::start(&["--set=agent.resources=cpus:1;mem:512"]);
     let app = json!({ "id": "/web", "cpus": 0.1, "mem": 32, "cmd": "exec sleep 600" });
     run_app(&cluster, &app);
@@ -292,7 +292,8 @@ fn a_host_starts_again_without_arguments_and_keeps_its_tasks() {
         cluster.hosts[0].until_ready();
         assert_eq!(cluster.hosts[0].printed().contains("tepui_"), prints_token);
         assert_eq!(tasks(&cluster, 0, "/web", 1)[0]["id"], id);
-        // The scheduler's answer may be from its stored state, so ask the container.
+        // Query the container itself, because the scheduler could list the task from its stored
+        // state even if it were not running.
         let echoed = cluster.says(&["exec", id.as_str().unwrap(), "--", "echo", "alive"]);
         assert_eq!(echoed, "alive\n");
     }
@@ -312,7 +313,7 @@ fn a_host_starts_again_without_arguments_and_keeps_its_tasks() {
             .len()
             >= 16 << 20
     );
-    // A service manager runs each component separately.
+    // Now start each component separately, as a service manager would.
     cluster.hosts[0].stop();
     cluster.launch(0, &["start", "master"]);
     cluster.leader();
@@ -351,7 +352,8 @@ fn a_wrong_directory_or_token_is_refused_with_a_fix() {
     let mistyped = join(&cluster, &foreign);
     contains(&refusal(&cluster, new, &mistyped), "typo");
 
-    // A join that was interrupted before its last step needs no second use of its token.
+    // A join that was interrupted before its last step can be completed, even if its token allows
+    // only one use.
     let once = join(
         &cluster,
         &cluster.new_token(&json!({ "purpose": "agent", "uses": 1 })),
@@ -362,7 +364,7 @@ fn a_wrong_directory_or_token_is_refused_with_a_fix() {
         assert_eq!(cluster.hosts[new].node.wait(), 0);
         fs::remove_file(cluster.hosts[new].path(lost)).unwrap();
         if lost.starts_with("security") {
-            // Without an identity no component starts, because it would be insecure.
+            // Without a certificate, no component may start, because it would run insecurely.
             contains(&refusal(&cluster, new, &["start"]), "has no identity");
             fs::remove_file(&file).unwrap();
         }

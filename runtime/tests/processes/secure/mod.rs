@@ -15,17 +15,17 @@ mod secrets;
 mod trust;
 mod views;
 
-/// A file's content. Journals and backups mask their records, which would hide a value from a
-/// search but not from a thief, so the mask is removed.
+/// Reads a file, and unmasks any journal or backup records in it. The mask would hide a secret from
+/// a plain search, but not from an attacker.
 fn unmasked(path: &std::path::Path) -> Vec<u8> {
     let mut bytes = std::fs::read(path).unwrap_or_default();
     let mut start = 0;
     while bytes.get(start + 4..start + 8) == Some(b"TPJ1") {
         let number = u64::from_le_bytes(bytes[start + 8..start + 16].try_into().unwrap());
-        // Masking a second time restores the payload.
+        // Applying the mask a second time removes it.
         start = tepui_core::journal::seal(&mut bytes, start, 0, number, 0);
     }
-    // A journal is followed by megabytes of zeros.
+    // Stop at the megabytes of zeros that pad the end of a journal.
     if bytes[start..] == vec![0; bytes.len() - start] {
         bytes.truncate(start);
     }

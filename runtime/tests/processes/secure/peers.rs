@@ -23,7 +23,7 @@ use tepui_testkit::identity::Identity;
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 
-/// A connection of our own protocol to the cluster's master.
+/// A connection to the cluster's master that uses Tepui's native protocol.
 struct Native {
     reader: FrameReader<Wire>,
     runtime: Runtime,
@@ -221,7 +221,8 @@ fn retries_are_refused_and_audited_once(
         let again = Native::open(cluster, host, Kind::Agent.into(), register).next::<ToAgent>();
         assert!(again.unwrap_err().contains("revoked"));
     }
-    // The attempts may span the end of one interval.
+    // Repeated refusals are logged once per interval. Allow two entries, because the attempts may
+    // span two intervals.
     let audit = cluster.says(&["audit", "--json", "connection as agent"]);
     let is_attempt = |line: &&str| line.contains("revoked") && !line.contains("Its host");
     assert!(
@@ -269,7 +270,8 @@ fn a_scheduler_needs_its_permission_and_its_token_for_as_long_as_it_runs() {
     assert!(events.contains("has expired"), "{events}");
 }
 
-/// The first event of a subscription that is refused, or the status if there is no stream.
+/// Makes a subscription that must be refused. Returns its first event, or the HTTP status if no
+/// stream was opened.
 fn refusal(who: &Identity, cluster: &SecureCluster, info: &Value) -> String {
     let call = json!({
         "type": "SUBSCRIBE",

@@ -25,7 +25,8 @@ fn secrets_and_securing_wait_for_all_masters_and_agents() {
     };
     cluster.masters[follower].kill();
     answers(&cluster, 409, "does not answer");
-    // Unlike a flag, the variable can be removed from the command again.
+    // Simulate the previous release with an environment variable, which, unlike a flag, can be
+    // removed from the `Command` later.
     cluster.masters[follower]
         .command
         .env("TEPUI_WIRE_VERSION", "5");
@@ -34,7 +35,8 @@ fn secrets_and_securing_wait_for_all_masters_and_agents() {
     cluster.masters[follower].kill();
     let upgraded = &mut cluster.masters[follower];
     upgraded.command.env_remove("TEPUI_WIRE_VERSION");
-    // The previous release ignored this variable.
+    // The previous release ignored this variable, so a leftover value must not stop the upgraded
+    // master.
     upgraded.command.env("MESOS_TOKEN_FILE", "/missing");
     upgraded.start();
     answers(&cluster, 409, "Upgrade all agents first");

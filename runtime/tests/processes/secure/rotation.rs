@@ -17,7 +17,8 @@ fn the_operators_own_ca_and_a_new_key_replace_the_previous_ones_at_once() {
     let name = String::from("db");
     let value = Value(b"sesame".to_vec());
     let secret = json!(Set { name, value });
-    // The same value keeps its version only if the stored one can be opened.
+    // Setting the same value again keeps the secret's version only if the master can still decrypt
+    // the stored value.
     let version = |cluster: &SecureCluster| {
         cluster.post(secrets::SET, &secret)["secrets"][0]["version"].as_u64()
     };
@@ -33,7 +34,8 @@ fn the_operators_own_ca_and_a_new_key_replace_the_previous_ones_at_once() {
     let certificate = certificates::to_pem(&[own.certificate()]);
     let request = json!({ "own": { "certificate": certificate, "key": own.key().to_pem() } });
     cluster.post(api::ROTATE, &request);
-    // The certificates last for weeks, so only the masters' notifications make the hosts renew.
+    // The certificates are valid for weeks, so a renewal here proves that the masters' notification
+    // triggered it.
     until("all hosts trust only the new CA", || {
         let mut trusted = cluster
             .hosts
@@ -57,11 +59,12 @@ fn the_operators_own_ca_and_a_new_key_replace_the_previous_ones_at_once() {
     fs::remove_file(previous_key.unwrap()).unwrap();
     cluster.start_host(0);
     assert_eq!(version(&cluster), Some(first_version));
-    // The saved token pins the previous CA.
+    // The saved token must still work, although it pins the previous CA.
     assert!(cluster.says(&["whoami"]).contains("operator"));
 }
 
-/// Searches a backup and the master's work directory.
+/// Checks that neither a backup nor the master's work directory contains a key or credential in
+/// plain text.
 fn no_key_or_credential_is_stored_in_clear(cluster: &SecureCluster, authority: &Authority) {
     let host = &cluster.hosts[0];
     let password = "a-password-that-nobody-may-see";

@@ -1,4 +1,5 @@
-//! Secrets that the masters store reach the tasks that name them, and nothing else.
+//! Tests that secrets stored by the masters reach the tasks that reference them, and appear nowhere
+//! else.
 
 use crate::support::cluster::Cluster;
 use crate::support::framework::{Framework, default_executor, little, task};
@@ -18,7 +19,8 @@ use std::process::{Command, Stdio};
 const VALUE: &str = "a-value-that-nobody-may-see";
 const FETCH: &str = "/security/secrets/fetch";
 
-/// Shows the variable and the file in capitals, which a search for the value does not find.
+/// A script that prints the secret variable and file in upper case, so that the search for leaked
+/// values does not match its output.
 const SHOW: &str = "echo $A $(cat key) $(stat -c '%a %U' key) $(stat -fc %T key) | tr a-z A-Z";
 
 /// Runs `tepui secret set`, and returns its warnings.
@@ -229,7 +231,7 @@ fn save_all_answers(cluster: &SecureCluster, task: &Value) {
         let page = page.replace("tasks/*/*", &of_task);
         urls.extend(["ui", "tepui/v1"].map(|root| format!("https://{master}/{root}/{page}")));
     }
-    // Streams have no end.
+    // Give curl a time limit, because some of these responses are streams that never end.
     answers.extend(
         curl(cluster)
             .args(["-Z", "-m", "10"])
@@ -260,7 +262,7 @@ fn framework_id(cluster: &SecureCluster) -> String {
 /// Fails if a file has the value in clear, in hex or in Base64. Returns the number of files.
 fn search(directory: &Path) -> usize {
     let hex: String = VALUE.bytes().map(|byte| format!("{byte:02x}")).collect();
-    // Base64 depends on the position within a group of three bytes.
+    // The base64 form of a value depends on its offset modulo 3, so search for all three forms.
     let encoded = (0..3).map(|skip| STANDARD_NO_PAD.encode(&VALUE[skip..skip + 21]));
     let numbers = format!("{:?}", &VALUE.as_bytes()[..8]).replace(['[', ']', ' '], "");
     let forms = Vec::from_iter(encoded.chain([VALUE.into(), hex.to_uppercase(), hex, numbers]));
@@ -334,7 +336,8 @@ fn only_the_host_of_a_task_gets_its_secrets_and_permissions_cover_names() {
         .expect(403);
 }
 
-/// Neither the app, which is restarted, nor a job without retries counts a failure.
+/// Restarts the app and runs a job without retries while the leader changes. Neither may record a
+/// failure.
 fn launch_while_the_leader_changes(cluster: &SecureCluster) {
     let host = &cluster.hosts[0];
     let operator = cluster.operator();
@@ -346,7 +349,8 @@ fn launch_while_the_leader_changes(cluster: &SecureCluster) {
     let mut job = job();
     job["retries"] = json!(0);
     (operator.post(cluster.cron(), "/scheduler/iso8601", &job)).expect(204);
-    // The launches wait in the agent's socket.
+    // Pause the agent, so that the launch messages stay queued in its socket while the master
+    // restarts.
     let agent = Pid::from_raw(host.pid("agent").unwrap().cast_signed());
     kill(agent, Signal::SIGSTOP).unwrap();
     (operator.call(cluster.cron(), "PUT", "/scheduler/job/once", &json!({}))).expect(204);

@@ -1,4 +1,4 @@
-//! TLS as other programs see it, and as nodes and commands report its failures.
+//! Tests TLS with third-party clients, and how nodes and commands report TLS failures.
 
 use crate::support::needs::{again, available};
 use crate::support::secure::SecureCluster;
@@ -77,8 +77,9 @@ fn curl_openssl_and_python_verify_every_server() {
             let more = [version, "-CAfile", &authority, "-connect", address];
             let told = says("openssl", &[&checks[..], &more].concat());
             assert!(told.contains("Verify return code: 0 (ok)"), "{told}");
-            // P-384 would take most of the time of each new connection. The usual order of the
-            // groups depends on the host's configuration.
+            // The server must not choose P-384, which would dominate the cost of each new
+            // connection. Specify the groups, because the client's default order depends on the
+            // host's configuration.
             let groups = ["-groups", "X25519:P-256:P-384"];
             let told = says("openssl", &[&checks[..], &more, &groups].concat());
             assert!(told.contains("X25519"), "{told}");
@@ -143,7 +144,8 @@ fn host(authority: &Authority, name: &Name, issued_at: u64) -> Setup {
 /// The requests that a server has received, and whether each was inside TLS.
 type Received = Arc<Mutex<Vec<(bool, String)>>>;
 
-/// A server that redirects all but `/health` to `next`, or else fails.
+/// Starts a server that redirects every request except `/health` to `next`. Without `next`, it
+/// returns an error instead.
 fn server(runtime: &Runtime, setup: Setup, next: Option<String>) -> (String, Received) {
     let listener = runtime
         .block_on(tokio::net::TcpListener::bind("127.0.0.1:0"))
@@ -227,7 +229,8 @@ fn a_token_reaches_only_masters_wherever_a_command_is_redirected() {
 
 #[test]
 fn a_secure_process_follows_no_redirect_of_an_agent() {
-    // The TLS setup applies to the whole process, and other tests need an insecure setup.
+    // Run in a separate process, because the TLS setup is global and other tests need it to be
+    // insecure.
     if !again(
         module_path!(),
         "a_secure_process_follows_no_redirect_of_an_agent",
@@ -249,7 +252,7 @@ fn a_secure_process_follows_no_redirect_of_an_agent() {
     let answer = runtime.block_on(Expect::Agent.get(&agent, "/files/read"));
     assert_eq!(answer.unwrap().status, 307);
     assert!(received.lock().is_empty());
-    // The health check of a task stays plain.
+    // Health checks of tasks must still use plain HTTP.
     let checked = tepui_http::cluster::status(None, &master, "/health", WAIT_TIMEOUT);
     assert_eq!(runtime.block_on(checked), Ok(200));
     assert!(!received.lock()[0].0);

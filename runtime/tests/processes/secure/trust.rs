@@ -1,4 +1,5 @@
-//! What is revoked together with a password, a host or a CA, and what remains after a loss.
+//! Tests what is revoked together with a password, a host or a CA, and what survives the loss of a
+//! host.
 
 use crate::support::cluster::Cluster;
 use crate::support::needs::available;
@@ -38,14 +39,15 @@ fn until_trusted_alone(cluster: &SecureCluster, pem: &str) {
     });
 }
 
-/// The version of a secret is the number of changes so far. Its value is `name`.
+/// Sets a secret whose value is its own `name`. Returns its version, which is the number of changes
+/// to secrets so far.
 fn set_secret(cluster: &SecureCluster, name: &str) -> u64 {
     let (name, value) = (name.to_owned(), secrets::Value(name.into()));
     let listed = cluster.post(secrets::SET, &json!(Set { name, value }));
     listed["secrets"][0]["version"].as_u64().unwrap()
 }
 
-/// Joins an agent's host on which nothing runs.
+/// Joins a host as an agent, but starts no process on it.
 fn join(cluster: &SecureCluster, token: &str, name: &str) -> (Directory, api::HostIdentity) {
     let own = cluster.path(name);
     let joined = super::authority::join(&own, cluster.master(), token, &[name]);
@@ -57,7 +59,8 @@ fn open_connections_lose_identities_from_a_retired_ca() {
     let cluster = SecureCluster::start(&[]);
     let (stolen, pem) = rotate(&cluster);
     until_trusted_alone(&cluster, &pem);
-    // No revocation reaches this host, because it has never joined.
+    // Forge a certificate with the stolen CA key. Revoking hosts does not affect it, because its
+    // host has never joined.
     let key = Key::generate().unwrap();
     let subject = Subject {
         public_key: &key.public(),
@@ -118,7 +121,8 @@ fn open_connections_lose_identities_from_a_retired_ca() {
 fn a_host_that_cannot_write_keeps_its_renewal_and_saves_it_later() {
     let mut cluster = SecureCluster::start(&[]);
     let agent = cluster.join("agent", &[]);
-    // Every file is first written under this name.
+    // Block the agent from saving its files, by creating a directory at the temporary name that it
+    // writes each file to first.
     let obstacle = cluster.hosts[agent].path("security/new");
     fs::create_dir(&obstacle).unwrap();
     let (_, pem) = rotate(&cluster);
@@ -174,7 +178,7 @@ fn a_request_that_began_before_the_cluster_was_secure_makes_no_token_and_no_secr
     let cluster = Cluster::start(1, 0);
     let post = |path| Identity::default().post(cluster.leading(), path, &json!({}));
     post(api::ENABLE).expect(200);
-    // Each route ignores the fields of the other.
+    // Use one body for both routes, since each ignores the other's fields.
     let body = br#"{"purpose": "master", "name": "db", "value": "YQ=="}"#;
     let headers = [
         ("Content-Type", "application/json"),
@@ -184,7 +188,8 @@ fn a_request_that_began_before_the_cluster_was_secure_makes_no_token_and_no_secr
         let mut slow = Connection::open(cluster.master(), WAIT_TIMEOUT).unwrap();
         let head = slow.head("POST", path, &headers, Some(body.len()));
         slow.write_all(head.as_bytes()).unwrap();
-        // The master asks for the body when the request has passed the gate.
+        // Wait for `100 Continue`, which the master sends once the request has passed the access
+        // check.
         let mut asked = [0; 25];
         slow.reader.read_exact(&mut asked).unwrap();
         assert_eq!(&asked, b"HTTP/1.1 100 Continue\r\n\r\n");
@@ -244,7 +249,7 @@ fn a_saved_registry_and_the_cluster_key_are_enough_for_a_rescue() {
         .arg(&security);
     cluster.hosts[0].node.command = command;
     cluster.hosts[0].node.start();
-    // The token, the secret and the other host are those from before.
+    // The token, the secret and the other host must be unchanged.
     assert_eq!(set_secret(&cluster, "db"), version);
     let hosts = cluster.operator().get(cluster.master(), api::HOSTS).json();
     let is_revoked = |host: &&Value| !host["revoked"].is_null();

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use std::process::Command;
 use tepui_testkit::identity::Identity;
 
-/// The task of a foreign framework. Its id is like that of an app below `/shop`.
+/// The id of another framework's task that imitates the task of an app in `/shop`.
 const POSER: &str = "shop_poser.00000000-0000-0000-0000-000000000000";
 
 const IN_JSON: (&str, &str) = ("Content-Type", "application/json");
@@ -34,7 +34,7 @@ fn add_app(cluster: &SecureCluster, id: &str) {
     running(cluster, &id[1..].replace('/', "_"));
 }
 
-/// The framework and the id of the running task whose id starts so.
+/// Returns the framework id and task id of the running task whose id starts with `start`.
 fn running(cluster: &SecureCluster, start: &str) -> [String; 2] {
     until("the task runs", || {
         let all = cluster.operator().get(cluster.master(), "/tasks").json();
@@ -389,7 +389,8 @@ fn a_follower_logs_in_and_forwards_the_permissions() {
         Exchange::begin_as(&nobody, &at, method, path, headers, body.as_bytes()).finish()
     };
     let log_in = |form: &str| {
-        // On a loaded host, a password's hash can take longer than a follower waits.
+        // Retry, because on a loaded host the leader can take longer to hash the password than the
+        // follower waits.
         let answer = until("the leader answers", || {
             Some(send("POST", "/ui/login", &[IN_FORM], form))
                 .filter(|one| one.status != 503 && !one.text().contains("Try again"))

@@ -1,4 +1,4 @@
-//! The files as a crash leaves them after each step of the upgrade, and a full disk.
+//! Tests the upgrade after a crash at each of its steps, and on a full disk.
 
 use super::{Old, files, until_converted};
 use crate::support::{http_json, until};
@@ -26,7 +26,8 @@ fn write(directory: &Path, files: &Files) {
     }
 }
 
-/// The states while the `stored` files in `directory` are copied, and after that.
+/// Returns the states that a crash could leave during and after the copy of the `stored` files in
+/// `directory`.
 fn while_copied(directory: &str, stored: &Files) -> Vec<Files> {
     let cut = |length: usize| -> Files {
         let one = |(name, bytes): (&String, &Vec<u8>)| (name.clone(), bytes[..length].to_vec());
@@ -46,7 +47,8 @@ fn while_copied(directory: &str, stored: &Files) -> Vec<Files> {
     copies.map(state).into()
 }
 
-/// `state` with each of the `steps` applied after the other. A step creates a file.
+/// Returns the state after each of `steps`, applied in order to `state`. Each step creates one
+/// file.
 fn followed_by(mut state: Files, steps: Vec<(String, Vec<u8>)>) -> Vec<Files> {
     let step = |(name, bytes)| {
         state.insert(name, bytes);
@@ -60,7 +62,8 @@ fn a_master_survives_a_crash_at_every_step() {
     const FIRST: &str = "journal-0000000001";
     let old = Old::unpack("busy");
     let stored = files(&old.path("lone/log"));
-    // The link keeps the old journal with all that is appended to it.
+    // Keep a hard link to the old journal, so that the records appended to it can be read after the
+    // master replaces it.
     fs::hard_link(old.path("lone/log").join(FIRST), old.path("mixed")).unwrap();
     let master = old.start("lone", 1, &["master"]);
     let weights = old.weights();
@@ -73,7 +76,8 @@ fn a_master_survives_a_crash_at_every_step() {
     let scan = journal::scan(&mixed, 1);
     let appended = &scan.records[journal::scan(&stored[FIRST], 1).records.len()..];
     assert!(appended.len() >= 2, "a promise and a membership");
-    // Each record is missing, or torn after its header.
+    // Simulate a crash at each appended record: the record is either missing, or cut off after its
+    // header.
     let ends = appended
         .iter()
         .flat_map(|record| [record.at, record.at + journal::HEADER_BYTES]);

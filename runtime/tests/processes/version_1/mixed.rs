@@ -1,11 +1,11 @@
-//! New masters beside nodes that still run the release 1cf39c78.
+//! Tests new masters in a cluster whose other nodes still run release 1cf39c78.
 
 use super::Old;
 use crate::support::{Running, http_json, until};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 
-/// The first bytes that the release sent, as master 1 and as an agent.
+/// The first bytes that the old release sent on a connection, as master 1 and as an agent.
 const MASTER_1: &[u8] = b"TEPUI\x00\x00\x01\x04\x00\x00\x00\xef\x88\xff\xee\x01\x00\x00\x01";
 const AGENT: &[u8] = b"TEPUI\x00\x00\x01\x03\x00\x00\x00\xb3\x83\x84\x89\x01\x00\x01";
 
@@ -37,7 +37,7 @@ fn both_sides_learn_of_the_other_version() {
     let greeting = until("a hello of version 1 arrives", || {
         let (stream, _) = first.accept().ok()?;
         let mut bytes = Vec::new();
-        // A preface, a hello of four bytes, and an envelope without content.
+        // Read the preface, a hello with a four-byte payload, and an empty envelope.
         stream.take(8 + 12 + 10).read_to_end(&mut bytes).ok()?;
         Some(bytes).filter(|bytes| bytes.get(16) == Some(&1))
     });

@@ -13,11 +13,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use tepui_core::journal;
 
-/// The master of `busy` that led, and the one that followed it to the end. Master 3 lags.
+/// In the stored cluster `busy`, the ids of the leader and of the follower that was up to date.
+/// Master 3 lags behind.
 const LEADER: usize = 1;
 const FOLLOWER: usize = 2;
 
-/// Stored work directories, and the addresses for three masters and an agent.
+/// The work directories that the old release wrote, and addresses for three masters and an agent.
 struct Old {
     addresses: Vec<String>,
     directory: Directory,
@@ -52,7 +53,7 @@ impl Old {
         self.directory.path().join(name)
     }
 
-    /// The id of the `agent` or the `framework` in `busy`.
+    /// The id of the `agent` or the `framework` in the stored cluster `busy`.
     fn id(&self, of: &str) -> String {
         fs::read_to_string(self.path(&format!("{of}-id"))).unwrap()
     }
@@ -74,7 +75,7 @@ impl Old {
             .join(",");
         let number = id.to_string();
         let arguments = ["master", "--id", &number, "--masters", &list];
-        // A busy host must not cause an election.
+        // Use long timeouts, so that a busy host does not cause an election.
         let patient = ["--log_lease_timeout=5secs", "--log_election_timeout=6secs"];
         let arguments = [&arguments[..], &patient].concat();
         self.start(&format!("master-{id}"), id, &arguments)
@@ -215,14 +216,15 @@ fn masters_that_stopped_at_different_positions_agree() {
             (weights["kept"], weights["a"], weights["last"]),
             (2.5, 3.0, 7.0)
         );
-        // Only the old leader has accepted this one, and it was never acknowledged.
+        // Only the old leader had accepted the weight `open`, and the write was never acknowledged.
+        // It survives only if that master is part of the first majority.
         assert_eq!(weights.contains_key("open"), late != LEADER);
         running.push(old.master(late));
         for (id, (stored, journal)) in (1..).zip(before) {
             until_converted(&work_dir(id), journal);
             assert!(files(&work_dir(id).join("log.1cf39c78")) == stored);
         }
-        // Without the first, both others must vote.
+        // With the first master killed, a quorum needs the votes of both other masters.
         running.remove(0).kill();
         assert_eq!(old.weights(), weights);
         assert_eq!(old.get("/quota")["infos"][0]["role"], "team0");
@@ -251,7 +253,8 @@ fn a_damaged_old_journal_is_repaired_by_the_other_masters() {
     assert_eq!(old.weights()["last"], 7.0);
 }
 
-/// Starts a process for each old container, and writes its number into the container's file.
+/// Starts a stand-in process for each old container, and writes its pid into the container's
+/// record.
 fn revive_containers(old: &Old) -> Vec<Running> {
     let directory = old.path("agent-1/meta/containers");
     let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap();
@@ -283,8 +286,8 @@ fn revive_containers(old: &Old) -> Vec<Running> {
     running
 }
 
-/// Replaces the boot id in the agent's journal. With another one, the agent would find that its
-/// host has booted, and report its tasks as lost.
+/// Replaces the boot id in the agent's journal with the current one. Otherwise the agent would
+/// conclude that its host had rebooted, and report its tasks as lost.
 fn move_to_boot(old: &Old, then: &str, now: &str) {
     let path = old.path("agent-1/meta/journal/journal-0000000002");
     let stored = fs::read(&path).unwrap();
@@ -388,7 +391,7 @@ fn old_work_directories_are_saved_and_rescued_without_a_change() {
         let stored = files(&old.path(&name).join("log"));
         let file = format!("saved-{id}");
         let said = old.run(&["masters", "save", &file, "--work_dir", &name]);
-        // One of them was removed, and returned with its id.
+        // One of the two agents was removed, and later returned with the same id.
         assert!(said.contains(" 2 agents"), "{said}");
         assert!(files(&old.path(&name).join("log")) == stored);
     }

@@ -1,9 +1,9 @@
-//! A real ZooKeeper, and three masters that publish their leader there. An agent, `tepui execute`
-//! and an unmodified Mesos client find the leader through `zk://`, and find the next one after the
-//! leader is killed with -9.
+//! Runs a real ZooKeeper, and three masters that publish their leader in it. An agent, `tepui
+//! execute` and an unmodified Mesos client find the leader through `zk://`, and find its successor
+//! after the leader is killed with SIGKILL.
 //!
 //! ZooKeeper comes from the distribution's package. The client's Python environment is found as in
-//! the acceptance tests (`TEPUI_ACCEPT_VENV`). If one is missing, the test is skipped.
+//! the acceptance tests (`TEPUI_ACCEPT_VENV`). If either is missing, the test is skipped.
 #![cfg(feature = "zookeeper")]
 
 mod roster;
@@ -114,7 +114,8 @@ fn with_a_login_only_masters_can_change_the_leader() {
             client.create("/a/tepui/json.info_", b"", &open).await.err(),
         ];
         assert_eq!(refusals, [const { Some(Error::NoAuth) }; 3]);
-        // From here on, the directory exists below a parent in which masters cannot create nodes.
+        // From here on, the masters' ZooKeeper path exists, but they have no permission to create
+        // nodes in its parent.
         let owner = Client::connector().with_auth("digest", b"me:secret");
         let owner = owner.connect(&server).await.unwrap();
         let read_only = Acls::anyone_read();

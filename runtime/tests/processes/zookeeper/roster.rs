@@ -1,4 +1,5 @@
-//! Masters with `--zk` and `--quorum=2`, and without a list, form one cluster and never a second.
+//! Tests that masters with `--zk` and `--quorum=2`, but without `--masters`, form exactly one
+//! cluster.
 
 use super::{JARS, ZooKeeper, named};
 use crate::support::cluster::Cluster;
@@ -61,7 +62,7 @@ fn the_cluster_survives_the_loss_of_a_disk_and_of_zookeeper() {
     let port = free_ports(1)[0];
     let url = &format!("zk://me:secret@127.0.0.1:{port}/mesos");
     let first = zookeeper(&cluster, port);
-    // Six candidates would be enough for two clusters.
+    // Start six masters, which would be enough to form two clusters of three.
     (0..6).for_each(|index| start(&mut cluster, index, url, 2));
     let leader = cluster.get(cluster.leader(), "/masters").unwrap();
     let is_member = |index: &usize| {
@@ -76,7 +77,8 @@ fn the_cluster_survives_the_loss_of_a_disk_and_of_zookeeper() {
     start(&mut cluster, spares[0], url, 1);
     is_refused(&mut cluster, spares[0], "is not among them");
 
-    // Without ZooKeeper, members start, whatever their --quorum is. One without a disk waits.
+    // While ZooKeeper is down, existing members still start, whatever their --quorum is. A master
+    // that has lost its disk waits.
     drop(first);
     wipe(&mut cluster, members[2]);
     for (index, quorum) in members.iter().zip([1, 3, 2]) {
@@ -90,8 +92,8 @@ fn the_cluster_survives_the_loss_of_a_disk_and_of_zookeeper() {
     start(&mut cluster, members[0], url, 1);
     assert_eq!(agreed(&cluster, &members), id);
 
-    // The roster outlives all masters. If all lose their disks, the same three create a new
-    // cluster.
+    // The list of members (the roster) in ZooKeeper outlives the masters. If all of them lose their
+    // disks, the same three create a new cluster.
     members.iter().for_each(|index| wipe(&mut cluster, *index));
     (0..6).for_each(|index| start(&mut cluster, index, url, 2));
     for spare in &spares {
@@ -99,7 +101,8 @@ fn the_cluster_survives_the_loss_of_a_disk_and_of_zookeeper() {
     }
     assert_ne!(agreed(&cluster, &members), id);
 
-    // ZooKeeper loses the roster while its masters are down, and others take the path.
+    // ZooKeeper loses the list of members while those masters are down, and other masters form a
+    // cluster at the same path.
     members.iter().for_each(|at| cluster.masters[*at].kill());
     drop(second);
     let _third = zookeeper(&cluster, port);
@@ -134,7 +137,7 @@ fn new_masters_wait_for_one_that_ran_alone_and_for_each_other() {
         start(&mut cluster, index, url, 2);
         logs(&cluster, index, "because a cluster leads");
     }
-    // A candidate that has died does not count.
+    // A master that died before the cluster was formed must not become a member.
     cluster.masters[3].kill();
     start(&mut cluster, 0, url, 2);
     is_refused(&mut cluster, 0, "has the log of a master that ran alone");
@@ -145,7 +148,8 @@ fn new_masters_wait_for_one_that_ran_alone_and_for_each_other() {
     agreed(&cluster, &[0, 1, 2]);
     named(&cluster, url);
 
-    // A lone master starts without ZooKeeper, and stops when it finds the others there.
+    // A single master starts while ZooKeeper is down, and stops once it finds the other masters
+    // there.
     drop(first);
     start(&mut cluster, 3, url, 1);
     logs(&cluster, 3, "master serves");

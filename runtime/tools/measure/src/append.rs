@@ -224,15 +224,17 @@ pub struct Report {
     /// The time of one write of a block with `fdatasync`, into a preallocated file, without other
     /// load.
     pub fdatasync: Figures,
-    /// The disk's part of an append. Three threads each write and sync one block, in files of their
-    /// own and at the same moment; this is the time until two of them are done. A real append also
-    /// takes time for the network, and for passing data between the threads of a master.
+    /// The share of an append's latency that is due to the disk. Three threads each write and sync
+    /// one block at the same moment, in separate files; this is the time until two of them are
+    /// done. A real append also takes time for the network, and for passing data between the
+    /// threads of a master.
     pub quorum_fdatasync: Figures,
     /// One row for each number of writers.
     pub rows: Vec<Row>,
 }
 
-/// Measures for each number of writers, for `seconds` each, in a directory of the disk to measure.
+/// Runs the measurement for `seconds` with each number of writers. The logs are stored in a
+/// directory on the disk under test.
 ///
 /// # Errors
 /// When the logs cannot start, or no leader is elected.

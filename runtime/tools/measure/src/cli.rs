@@ -44,7 +44,7 @@ enum What {
     /// Run a scheduler that launches as many tasks as it reads from its standard input, and records
     /// them in a ledger.
     Scheduler(scheduler::Flags),
-    /// The executor that `launch --mode=exec` lets the agent start.
+    /// Run as the executor that agents start for `launch --mode=exec`.
     Executor,
     /// Append to the log of three masters on one disk.
     Append {

@@ -1,4 +1,5 @@
-//! How long a cluster is without a leader, agents, framework and offers when its leader is lost.
+//! Measures how long a cluster takes to recover from the loss of its leader: until a new leader is
+//! elected, the agents and the framework are back, and offers arrive.
 
 use super::Figures;
 use super::cluster::{Cluster, Plan, own_binary};
@@ -36,13 +37,13 @@ pub struct Settings {
     /// How the leader is lost.
     #[arg(long, default_value = "kill")]
     pub how: How,
-    /// How often the leader is lost.
+    /// How many times to kill or stop the leader.
     #[arg(long, default_value_t = 20)]
     pub kills: usize,
     /// How many agents.
     #[arg(long, default_value_t = 2)]
     pub agents: usize,
-    /// How many tasks run meanwhile.
+    /// How many tasks keep running during the measurement.
     #[arg(long, default_value_t = 20)]
     pub tasks: u64,
 }
@@ -66,7 +67,7 @@ pub struct Report {
     pub scheduler_subscribed: Figures,
     /// The time until the scheduler's first offer.
     pub first_offer: Figures,
-    /// Tasks that were not running all the time; must be 0.
+    /// The number of tasks that did not keep running throughout; must be 0.
     pub tasks_lost: usize,
 }
 

@@ -38,7 +38,8 @@ impl Master {
         let master = Master::spawn().map_err(|error| error.to_string())?;
         master.wait_for("master/elected", 1.0).await?;
         if let Some(hosts) = secure::hosts() {
-            // Simulated agents run in this process, as agents of one host.
+            // The simulated agents run in this process, so join the cluster as one host, and use
+            // that host's credentials for all of them.
             let join =
                 |ports: Vec<u16>| hosts.join(1, (&format!("127.0.0.2:{}", ports[0]), None), false);
             free_ports(1)
@@ -130,7 +131,8 @@ impl Master {
 #[must_use]
 pub fn cpu_of(name: &str) -> Duration {
     let stat = fs::read_to_string(format!("/proc/{name}/stat")).unwrap_or_default();
-    // The name of the program may contain blanks, so the fields are counted from its end.
+    // The program's name, which is in parentheses, may contain spaces. So count the fields from the
+    // closing parenthesis.
     let fields = stat.rsplit(") ").next().unwrap_or_default();
     let times = fields.split(' ').skip(11).take(2);
     let ticks: u64 = times.filter_map(|time| time.parse::<u64>().ok()).sum();
@@ -147,8 +149,8 @@ pub fn cpu_of_host() -> Duration {
         .skip(1)
         .filter_map(|time| time.parse().ok())
         .collect();
-    // The fourth and the fifth figure are idle time. Those after the eighth are already contained
-    // in others.
+    // In `/proc/stat`, the fourth and fifth fields are idle time. The fields after the eighth are
+    // already included in earlier ones.
     let busy = times.iter().take(8).sum::<u64>() - times.iter().skip(3).take(2).sum::<u64>();
     Duration::from_millis(busy * 1_000 / TICKS_PER_SECOND)
 }

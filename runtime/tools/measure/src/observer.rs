@@ -1,5 +1,5 @@
-//! Polls a server over one connection. A TLS handshake for each poll would take a fifth of a core
-//! from the cluster under test.
+//! Polls a server over one persistent connection. A TLS handshake for each poll would take a fifth
+//! of a core away from the cluster under test.
 
 use serde_json::Value;
 use std::io;

@@ -9,10 +9,10 @@ use std::io;
 use std::time::{Duration, Instant};
 use tepui_harness::http::Connection;
 
-/// How many pages are open. Each receives the stream of changes.
+/// How many open browser pages are simulated. Each receives the stream of changes.
 const OPEN: usize = 50;
 
-/// The pause between two small calls.
+/// The pause between two of the small API calls whose latency is measured.
 const PAUSE: Duration = Duration::from_millis(1);
 
 /// The name and the path of each page that is timed.
@@ -28,14 +28,15 @@ const PAGES: [(&str, &str); 6] = [
 /// The results.
 #[derive(Clone, Debug, Serialize)]
 pub struct Pages {
-    /// The first page, for which the master copies the leader's state.
+    /// The response time of the first page, in milliseconds. It includes the time that the master
+    /// needs to copy its state.
     pub first_ms: f64,
     /// The time from the request for a page to the last byte of the answer.
     pub pages: BTreeMap<String, Figures>,
-    /// The duration of a small call that the master's state machine answers while the cluster
-    /// changes, without a reader.
+    /// The latency of a small API call that goes through the master's state machine, while the
+    /// cluster changes but no page is being read.
     pub calls_idle: Figures,
-    /// The duration of this call while pages are read and open.
+    /// The latency of the same small API call while pages are open and being read.
     pub calls_during_pages: Figures,
 }
 

@@ -23,7 +23,7 @@ use tepui_node::node::framework::FrameworkPorts;
 use tepui_node::node::fresh_rng;
 use tokio::sync::{Notify, mpsc};
 
-/// The capacity of the queue of observations. Further ones are dropped.
+/// The capacity of the queue of observations. When it is full, new observations are dropped.
 const SEEN_MAX: usize = 1 << 16;
 
 /// Something that the framework observed.
@@ -216,7 +216,7 @@ impl Logic for Probe {
         None
     }
 
-    /// The body contains how many more tasks to launch.
+    /// Handles a request whose body is the number of additional tasks to launch.
     fn on_request(&mut self, _now: Now, body: &[u8], out: &mut Outbox<Action>) {
         if let Ok(more) = wire::decode::<u64>(body) {
             self.wanted += more;
@@ -320,7 +320,8 @@ impl Running {
         let machine =
             FrameworkNode::new(Config::default(), info, logic, &rng, masters, clock.now());
         let (node, inputs) = Handle::queue();
-        // The notices are not needed, since the logic itself reports.
+        // Drop the receiver of the driver's notices. They are not needed, because the probe reports
+        // its observations itself.
         let (notices, _) = mpsc::channel(1);
         let ports = FrameworkPorts::new(found, node.clone(), notices);
         tokio::spawn(async move {
@@ -366,7 +367,7 @@ impl Running {
             .unwrap_or(Err(WaitError::TimedOut(timeout)))
     }
 
-    /// Drops all waiting observations, but updates the states of tasks.
+    /// Discards all queued observations, after applying them to the recorded task states.
     pub fn catch_up(&mut self) {
         while let Ok(seen) = self.seen.try_recv() {
             if let What::Task(task_id, state, _) = seen.what {

@@ -1,4 +1,4 @@
-//! A probe as a process of its own, which can be killed and started again.
+//! Runs the probe framework as a separate process, so that it can be killed and restarted.
 
 use super::probe::{Running, Template};
 use clap::Args;

@@ -65,7 +65,7 @@ fn log_in(token_file: &Path, ca_file: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// The lifetime of certificates with `--secure`; `None` without that flag.
+/// The lifetime of the certificates if `--secure` was given; `None` otherwise.
 pub fn wanted() -> Option<Duration> {
     IS_WANTED
         .load(Ordering::Relaxed)

@@ -19,7 +19,8 @@ use tepui_node::net::connection;
 use tepui_node::net::dial::halves;
 use tepui_node::net::framing::{FrameError, encode_frame};
 
-/// A task's state in the core and in the executor's message.
+/// A task state in two representations: the core's, and that of the v1 message which an executor
+/// sends.
 type State = (TaskState, v1::TaskState);
 
 const RUNNING: State = (TaskState::Running, v1::TaskState::Running);
@@ -108,7 +109,7 @@ impl Executor {
     }
 }
 
-/// The executor's own message, to which the agent adds the container and its address.
+/// The status as the executor itself sends it, before the agent adds the container and its address.
 fn written(
     task_id: &TaskId,
     state: v1::TaskState,

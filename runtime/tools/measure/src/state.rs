@@ -1,8 +1,8 @@
-//! What a large cluster's state costs: `GET /state` with many agents and tasks, what it does to
-//! other calls meanwhile, and the master's memory.
+//! Measures the cost of a large cluster's state: the duration of `GET /state` with many agents and
+//! tasks, how much that delays other calls, and the master's memory.
 //!
-//! The master is a real one. The agents are only connections: each reregisters with its tasks, as
-//! after an election, and answers pings.
+//! The master is a real process. The agents are only connections: each reregisters with its tasks,
+//! as after an election, and answers pings.
 
 use super::Figures;
 use super::agents::{self, Agent};
@@ -32,7 +32,7 @@ use tokio::sync::Notify;
 /// How many frameworks the tasks belong to.
 const FRAMEWORKS: usize = 100;
 
-/// The time between two changes of tasks, over all agents.
+/// The interval between two task status updates, counted over all agents together.
 const CHANGE_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The parameters of a state measurement.
@@ -67,7 +67,7 @@ pub struct Report {
     pub state: Figures,
     /// The duration of a small call that the master's state machine answers, without other load.
     pub calls_idle: Figures,
-    /// The duration of this call while one client reads the state repeatedly.
+    /// The latency of the same small API call while one client reads `/state` repeatedly.
     pub calls_during_state: Figures,
     /// The response times of the web UI while tasks change.
     pub pages: Pages,
@@ -167,19 +167,19 @@ fn framework(index: usize) -> Arc<FrameworkInfo> {
     })
 }
 
-/// An agent that reports tasks when it is asked to.
+/// A simulated agent that reports its tasks to the master when the measurement tells it to.
 struct Reporter {
     agent: Agent,
     tasks: std::ops::Range<usize>,
     frameworks: Arc<[Arc<FrameworkInfo>]>,
-    /// Whether its tasks change.
+    /// Whether the agent currently sends periodic status updates for its tasks.
     changing: Arc<AtomicBool>,
     /// The time between two changes.
     pause: Duration,
 }
 
 impl Reporter {
-    /// A new status of one of its tasks, which still runs.
+    /// A new status update for one of the agent's tasks. The task keeps running.
     fn change(&self, count: u64) -> Option<ToMaster> {
         let length = self.tasks.len().max(1);
         let number = self
@@ -253,7 +253,7 @@ impl Reporter {
         tokio::pin!(asked);
         let mut reported = false;
         let mut changes = 0;
-        // The agents do not all change at the same moment.
+        // Stagger the agents, so that they do not all send their updates at the same moment.
         let first = tokio::time::Instant::now() + CHANGE_INTERVAL * self.agent.index as u32;
         let mut change = tokio::time::interval_at(first, self.pause);
         change.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -366,7 +366,7 @@ pub(super) fn calls_during<T>(
     Ok((result, during))
 }
 
-/// Times a small call that the master's state machine answers, repeatedly.
+/// Repeatedly times a small API call that goes through the master's state machine.
 fn calls_while(
     at: &str,
     pause: Duration,

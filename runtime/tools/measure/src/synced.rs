@@ -49,8 +49,8 @@ fn prepared(path: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-/// Continues after a failure, since the other threads wait at the barrier. Returns the failure at
-/// the end.
+/// Writes and syncs blocks in step with the other threads. It keeps going after an error, because
+/// the other threads would otherwise wait at the barrier forever, and returns the error at the end.
 fn write(file: &File, barrier: &Barrier) -> io::Result<Vec<Duration>> {
     let mut times = Vec::new();
     let mut result = Ok(());

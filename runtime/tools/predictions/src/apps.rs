@@ -5,12 +5,12 @@ use tepui_core::rng::Rng;
 
 /// The only secret that exists.
 pub const SECRET: &str = "db";
-/// The group whose apps have a role of their own.
+/// The app group whose apps run in a separate role.
 pub const TEAM: &str = "team";
 /// The role of the scheduler of apps.
 pub const ROLE: &str = "svc";
 
-/// What decides where the instances of an app may run.
+/// A kind of app, by the feature that decides where its instances may run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     Plain,

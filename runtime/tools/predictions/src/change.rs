@@ -27,7 +27,7 @@ pub enum Action {
 #[derive(Clone, Debug)]
 pub struct Change {
     pub action: Action,
-    /// Whether it replaces open deployments.
+    /// Whether the action replaces unfinished deployments, as `--force` does.
     pub force: bool,
 }
 
@@ -63,8 +63,9 @@ fn draw_action(
 }
 
 impl Change {
-    /// A random change of `cluster`, which is in `state`, and the features of both. `None` if no
-    /// host responds, or if the outcome would depend only on a program that has never run.
+    /// Generates a random change for `cluster`, whose current state is `state`, and lists the
+    /// features of the cluster and the change. Returns `None` if no host responds, or if the
+    /// outcome would depend only on a program that has never run, which no tool can predict.
     pub fn draw(rng: &mut Rng, cluster: &Cluster, state: &State) -> Option<(Change, Vec<String>)> {
         let agents = state.export.agents.values();
         let answering = agents.filter(|agent| agent.state == AgentState::Connected);
@@ -73,7 +74,9 @@ impl Change {
             return None;
         }
         let app = pick(rng, &cluster.apps);
-        // No tool can predict failing checks of a new version, or of an app without tasks.
+        // No tool can predict that health checks will fail for a new version, or for an app that
+        // has no running task. So an app with failing checks gets no new version, and is skipped if
+        // it has no task on a responsive host.
         let is_failing = cluster.failing.as_ref() == Some(&app.id);
         let view = state.services.app(&PathId::parse(&app.id).ok()?)?;
         let mut tasks = view.tasks.values();

@@ -1,4 +1,5 @@
-//! Generates a small, nearly full cluster, and its history before the change.
+//! Generates a small, nearly full cluster, and its history: the events that happen before the
+//! change under test.
 
 use crate::apps::{Drawn, Kind, ROLE, SECRET, TEAM, pick};
 use serde_json::{Value, json};
@@ -16,7 +17,8 @@ use tepui_export::{Agent, AgentState, Apps, Export, Framework, Scheduler};
 use tepui_services::{Config, Reclaim};
 use tepui_workload::SecretVersions;
 
-/// When the first apps have started, and the history begins.
+/// The simulated time, in seconds, at which the history begins. The initial apps have started by
+/// then.
 const HISTORY_BEGINS_S: u64 = 20;
 
 /// A cluster and its history.
@@ -27,13 +29,13 @@ pub struct Cluster {
     pub hosts: Vec<String>,
     /// The apps that exist at the end of the history.
     pub apps: Vec<Drawn>,
-    /// The first definitions.
+    /// The initial app definitions, before the history changes them.
     pub first: Vec<Value>,
     /// How many tasks another framework wants.
     pub other_tasks: u64,
     /// The steps of the history.
     pub steps: Vec<Value>,
-    /// The app whose checks fail from now on.
+    /// The app whose health checks fail from the end of the history on, if there is one.
     pub failing: Option<String>,
     /// The features of the history, by which the report counts failed changes.
     pub features: Vec<&'static str>,

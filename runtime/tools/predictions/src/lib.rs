@@ -1,15 +1,16 @@
-//! Tests predictions against what happens.
+//! Tests the predictions of Tepui's tools against what really happens.
 //!
-//! Each seed draws a cluster, its history and a change. The master exports the cluster, and each
-//! tool predicts from that. Then the change is carried out in the same cluster.
+//! Each seed generates a cluster, its history and a change. The master exports the cluster, and
+//! each tool predicts the outcome from that export. Then the change is carried out in the same
+//! cluster.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `cluster`, `apps`, `change` | draw clusters with quotas, regions, constraints and ports |
-//! | `operated` | draws histories and changes with the simulator's random operator |
-//! | `simulated`, `tools` | run a case in the simulator, and ask the tools in this process |
-//! | [`real`] | runs a case on real processes, and asks the commands |
-//! | `state`, `results`, `report` | judge what has happened, and count |
+//! | `cluster`, `apps`, `change` | generate clusters with quotas, regions, constraints and ports |
+//! | `operated` | generates histories and changes with the simulator's random operator |
+//! | `simulated`, `tools` | run a case in the simulator, and call the tools in this process |
+//! | [`real`] | runs a case on real processes, and runs the tools as commands |
+//! | `state`, `results`, `report` | find the real outcome, and count right and wrong predictions |
 
 mod apps;
 mod change;

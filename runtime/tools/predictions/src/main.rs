@@ -22,7 +22,7 @@ enum Command {
         #[command(flatten)]
         flags: Flags,
     },
-    /// The program of real tasks.
+    /// Runs as the program of a task in a case on real processes.
     #[command(hide = true)]
     Serve { directory: PathBuf, app: String },
 }
@@ -43,7 +43,8 @@ struct Flags {
 
 type AddCase<'a> = &'a (dyn Fn(&mut Results, u64, &Path) -> io::Result<()> + Sync);
 
-/// Takes seeds from `next`. Also returns whether all their cases could be run.
+/// Runs the cases of seeds taken from the shared counter `next`. Returns their results, and whether
+/// all of them could be run.
 fn run(flags: &Flags, next: &AtomicU64, add: AddCase<'_>) -> io::Result<(Results, bool)> {
     let mut results = Results::default();
     let mut is_sound = true;
@@ -125,7 +126,8 @@ fn main() -> io::Result<ExitCode> {
             })
         }
         Command::Real { tepui, flags } => {
-            // The tasks of a host that loses its power outlive their agent.
+            // Run inside namespaces that clean up all processes at exit. Otherwise the tasks of a
+            // host with a simulated power cut could outlive their agent, and this program.
             if let Contained::Over(code) = contain()? {
                 return Ok(code);
             }

@@ -1,5 +1,6 @@
-//! Cases whose history and change come from the operator of `scenarios/*/operator`: volumes that
-//! are moved, restored and missing, rescues, clones, broken builds, and upgrades that are held.
+//! Generates cases whose history and change come from the random operator in
+//! `scenarios/*/operator`. They cover moved, restored and missing volumes, rescues, clones, broken
+//! builds, and upgrades that are on hold.
 
 use crate::change::{Action, Change};
 use crate::simulated::{self, WITHIN_S};
@@ -13,7 +14,7 @@ use tepui_services::{PathId, Task};
 use tepui_sim_schedulers::operator::model::{HostRow, Operator, Order};
 use tepui_sim_schedulers::operator::{Script, definition, is_broken, overview, services_of};
 
-/// A broken build exits sooner than this after its start.
+/// A task of a broken build exits within this many milliseconds of its start.
 const CRASHED_AFTER_MS: i64 = 2000;
 /// A case is skipped after this many generated requests that no tool can predict.
 const DRAWS_MAX: usize = 1000;
@@ -97,7 +98,8 @@ fn has_hidden_defect(state: &State, id: &str) -> bool {
     })
 }
 
-/// The operator's next request that the tools can predict. New builds work, as the tools assume.
+/// Generates the operator's next request, skipping those that the tools cannot predict. New builds
+/// are never broken, because the tools assume that they work.
 pub fn draw_change(rng: &mut Rng, state: &State) -> Option<(Order, Change)> {
     let agents = state.export.agents.iter();
     let connected = agents.filter(|(_, agent)| agent.state == AgentState::Connected);

@@ -26,8 +26,8 @@ impl Tool {
         }
     }
 
-    /// Whether the outcome that the tool predicts occurred; `None` if the tool makes no prediction
-    /// about this outcome.
+    /// Whether the change went well in the respect that this tool predicts; `None` if the tool
+    /// makes no prediction about this kind of outcome.
     pub(crate) fn is_kept(self, truth: &Truth) -> Option<bool> {
         match (self, truth) {
             (_, Truth::Well) => Some(true),
@@ -48,9 +48,9 @@ pub struct Score {
     pub cases: u64,
     /// How many of these changes failed in a way that the tool should predict.
     pub wrong: u64,
-    /// A line for each change that went wrong after the tool had said that it fits.
+    /// A line for each change that failed although the tool had predicted that it fits.
     pub false_fits: Vec<String>,
-    /// A line for each change that went well against the tool's verdict.
+    /// A line for each change that succeeded although the tool had predicted a failure.
     pub false_alarms: Vec<String>,
     /// A line for each change without a verdict.
     pub no_verdict: Vec<String>,

@@ -17,13 +17,15 @@ use tepui_sim::machine::SimNode;
 use tepui_sim::run::{Outcome, Plan, Verdict};
 use tepui_sim::time::SimTime;
 
-/// By then the other framework has replaced its lost tasks. The tools assume that it starts none.
+/// When the cluster is exported, in simulated seconds. By then the other framework has replaced its
+/// lost tasks, which matters because the tools assume that it starts no more.
 const EXPORT_AT_S: u64 = 80;
 const CHANGE_AT_S: u64 = EXPORT_AT_S + 1;
-/// After this time a change must be done.
+/// The deadline for a change to finish, in simulated seconds.
 pub const WITHIN_S: u64 = 150;
 
-/// Completes a scenario, so that it ends at `end_s` without healing.
+/// Completes a scenario so that it stops at `end_s`, without the simulator's usual final phase that
+/// heals all faults.
 pub fn ending_at(mut scenario: Value, mut steps: Vec<Value>, end_s: u64) -> Value {
     // A run lasts until its last step, so add a final step that changes nothing.
     steps.push(json!({ "at": format!("{end_s}s"), "operator": { "weights": { "end": 1 } } }));

@@ -16,7 +16,8 @@ pub enum Truth {
     Well,
     /// The scheduler has refused it as invalid.
     Invalid,
-    /// It was refused because of an open deployment, or of the maintenance of a drained host.
+    /// The change was refused because another deployment is unfinished, or because a drained host
+    /// is in maintenance.
     Locked,
     /// The change did not finish, or its deployment failed. Contains the scheduler's reason.
     NotDone(String),
@@ -80,7 +81,8 @@ impl State {
         self.serving.get(id).copied().unwrap_or(0)
     }
 
-    /// The apps that a change names or changes, or why it is refused.
+    /// Checks whether the scheduler accepts a change. Returns the apps that the change names or
+    /// affects, or the reason for the refusal.
     pub fn accepts(&self, change: &Change) -> Result<Vec<PathId>, Truth> {
         if let Action::Drain { host, .. } = &change.action {
             let mut infos = self.export.agents.values().map(|agent| &agent.info);
@@ -140,7 +142,8 @@ impl State {
         agents.count() as u64
     }
 
-    /// Judges this state as the result of `change`, which `before` has accepted for `changed`.
+    /// Determines the outcome of `change` from this state. `before` is the state before the change,
+    /// and `changed` lists the affected apps.
     pub fn judge(&self, before: &State, change: &Change, changed: &[PathId]) -> Truth {
         if let Action::Drain { host, .. } = &change.action
             && !self.has_drained(host)
@@ -175,7 +178,8 @@ impl State {
                 return Truth::NotDone(format!("{id}: {} of {wanted}. {why}", self.serving(id)));
             }
             let in_place = u64::from(app.every_agent || app.is_resident());
-            // For an app on every agent, the strategy applies to its current number of instances.
+            // For an app that runs on every agent, the upgrade strategy applies to the number of
+            // instances that were ready, not to the desired number.
             let size = if app.every_agent { served } else { wanted };
             let promised = match is_changed {
                 true => (app.upgrade.min_healthy(size as usize) as u64)

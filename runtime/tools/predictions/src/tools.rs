@@ -16,7 +16,7 @@ use tepui_page::act::{AppQuestion, RoomQuestion};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Prediction {
     Fits,
-    /// It goes wrong, or is invalid.
+    /// The tool predicts that the change fails, or that it is invalid.
     Wrong,
     /// The tool cannot tell, or has failed.
     NoVerdict,
@@ -77,7 +77,8 @@ pub fn rehearse(directory: &Path, change: &Change, flags: &[String]) -> Answer {
     let mut say = |line: &str| {
         if answer.is_empty() && !line.starts_with("So far:") {
             answer = line.into();
-            // Interrupt as Ctrl-C would. Only the slow search for remedies follows the verdict.
+            // The verdict has arrived, so interrupt the rehearsal as Ctrl-C would. All that remains
+            // is the slow search for remedies, which is not needed.
             interrupt
                 .get()
                 .inspect(|flag| flag.store(true, Ordering::Relaxed));

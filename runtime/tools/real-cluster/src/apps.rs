@@ -21,7 +21,8 @@ const VERSIONS: &str = "/versions?embed=tepui";
 /// The interval at which all apps are polled.
 const READ_EVERY: Duration = Duration::from_millis(50);
 
-/// How long the first definitions wait for all agents, as in the simulator.
+/// How long to wait for all agents before sending the initial app definitions. The simulator uses
+/// the same limit.
 const BOOT_TAKES: Duration = Duration::from_secs(10);
 
 /// A step whose deployment has not ended.
@@ -34,7 +35,8 @@ struct Open {
 
 pub(crate) struct AppUser<'a> {
     requests: Requests,
-    /// The steps that wait for earlier requests, and since when.
+    /// The steps that are due, but wait for earlier requests to finish, each with the time since
+    /// which it waits.
     pub due: VecDeque<(&'a AppStep, Duration)>,
     open: Vec<Open>,
     /// Each version that was sent, with its command.
@@ -60,8 +62,8 @@ impl<'a> AppUser<'a> {
         }
     }
 
-    /// Adds the command to a stand-in's definition. The command changes if and only if the user's
-    /// definition would replace the app's tasks.
+    /// Adds the command to the definition of a stand-in app. The command differs between two
+    /// versions if and only if the user's real definitions would replace the app's tasks.
     fn with_command(&mut self, definition: Definition) -> Value {
         let app = definition.app;
         let mut json = definition.json;
@@ -137,7 +139,8 @@ impl Trial<'_> {
                     }
                     _ => format!("refused: {}", response.text()),
                 };
-                // Only the first definitions belong to no step. The simulator has accepted them.
+                // A refused request without an open step was for the initial definitions. The
+                // simulator accepted these, so the refusal is an error.
                 let Some(open) = self.apps.open.pop() else {
                     return Err(io::Error::other(why));
                 };

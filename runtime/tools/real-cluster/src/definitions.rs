@@ -1,4 +1,5 @@
-//! Turns the definitions of a scenario's apps into those of stand-ins.
+//! Converts the app definitions of a scenario to definitions of stand-ins: harmless programs that
+//! imitate the apps.
 
 use crate::program;
 use serde_json::Value;
@@ -136,7 +137,7 @@ fn without_program(app: &App) -> App {
 }
 
 fn health_check(check: &HealthCheck) -> HealthCheck {
-    // A stand-in has no certificate.
+    // Use HTTP instead of HTTPS for checks, because a stand-in has no certificate.
     let (protocol, path) = match check.protocol {
         HealthProtocol::Http | HealthProtocol::Https => (HealthProtocol::Http, Some("/")),
         HealthProtocol::MesosHttp | HealthProtocol::MesosHttps => {

@@ -61,9 +61,10 @@ pub(crate) struct RealOutcome {
 pub(crate) struct Goal {
     pub name: &'static str,
     within: Duration,
-    /// The time since which the goal holds, measured from when all faults were healed.
+    /// When the goal was reached, measured from the time when all faults were healed. `None` if it
+    /// does not hold now.
     pub reached: Option<Duration>,
-    /// What was missing at the last check that failed.
+    /// Why the goal did not hold at the most recent failed check.
     pub missing: String,
 }
 
@@ -112,7 +113,8 @@ impl Trial<'_> {
             let missing = self.missing(self.goals[index].name);
             let goal = &mut self.goals[index];
             if missing.is_some() {
-                // A goal must hold until the end, so its time starts over.
+                // A goal must hold until the end of the run, so discard the time at which it was
+                // reached before.
                 goal.reached = None;
             } else if goal.reached.is_none() {
                 goal.reached = Some(since);
@@ -129,7 +131,7 @@ impl Trial<'_> {
         nodes
     }
 
-    /// The JSON at `path`; `null` if the node does not answer with any.
+    /// The JSON that the node returns for `path`; `null` if it returns no JSON.
     pub fn get(&self, node: usize, path: &str) -> Value {
         let address = &self.hosts.all[node].node.api.0;
         let response = self.requests.client.ask(address, path, None);
@@ -244,7 +246,8 @@ impl Trial<'_> {
             let (held, found) = match *met {
                 None => (false, "that many were never ready".into()),
                 Some((fewest, _)) if fewest < *least => (false, format!("at worst {fewest}")),
-                // As in the simulator, an assertion fails if no fault has tested it.
+                // As in the simulator, the assertion fails if it was never put to the test, because
+                // all faults began before enough instances were ready.
                 Some((_, faults @ 1..)) if faults == counts["faults"] && !is_changed => {
                     let found = "enough were first ready after the last fault began";
                     (false, format!("{found}: begin the faults later"))

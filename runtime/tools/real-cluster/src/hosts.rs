@@ -61,13 +61,14 @@ pub(crate) struct Hosts {
 impl Hosts {
     /// Prepares the hosts, and starts no node.
     pub fn new(simulated: &Simulated, directory: &Path) -> io::Result<Hosts> {
-        // The root of a user namespace could not return to the host's network after entering
-        // another.
+        // Move into new namespaces first. Starting a node switches to its network namespace and
+        // back, and root in a user namespace may not switch back to the host's own.
         unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS)?;
         let none = None::<&str>;
         let private = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
         mount(none, "/", none, private, none)?;
-        // Hide the cgroups, in which agents would create and remove directories.
+        // Hide the host's cgroup file system, because agents would create and remove directories in
+        // it.
         let tmpfs = Some("tmpfs");
         let flags = MsFlags::MS_RDONLY;
         mount(tmpfs, "/sys/fs", tmpfs, flags, none)?;
@@ -138,7 +139,8 @@ impl Hosts {
     ) -> io::Result<Node> {
         let ((index, ip), masters) = (at, self.masters.join(","));
         let mut command = Command::new(own_binary());
-        // Every flag could also come from a variable, which may be meant for another cluster.
+        // Clear the environment. Every flag can also be set by an environment variable, and the
+        // user's variables may be meant for another cluster.
         command.arg0("tepui").env_clear().process_group(0);
         command.envs(env::var_os("PATH").map(|path| ("PATH", path)));
         command.stdin(Stdio::null()).stdout(Stdio::null());
@@ -196,8 +198,9 @@ impl Hosts {
         if boots == 0 {
             return node.try_start().map(|()| true);
         }
-        // An agent notices a reboot by this file. It is replaced in a mount namespace that only
-        // one thread and its children have.
+        // An agent detects a reboot by a change of the kernel's boot ID. So bind-mount a new ID
+        // over that file, in a mount namespace that only the starting thread and its child
+        // processes share.
         let boot_id = directory.join("boot_id");
         fs::write(&boot_id, format!("00000000-0000-4000-8000-{boots:012}\n"))?;
         let start = || {
@@ -226,7 +229,8 @@ impl Hosts {
         host.node.kill();
         host.boots += 1;
         let end = |pid: &u32| kill(Pid::from_raw(pid.cast_signed()), Signal::SIGKILL).is_ok();
-        // A process may start another one while the list is read.
+        // Repeat until no process is left, because a process may start another one while the list
+        // is being read.
         while self.processes(index)?.into_iter().filter(end).count() > 0 {
             std::thread::yield_now();
         }
@@ -264,7 +268,8 @@ impl Hosts {
         let Some(stdin) = running.and_then(|running| running.child.stdin.as_mut()) else {
             return false;
         };
-        // A paused scheduler reads nothing, and only this thread can resume it.
+        // Write without blocking. A paused scheduler reads nothing, and only this thread can resume
+        // it, so a blocking write could deadlock.
         fcntl(&*stdin, FcntlArg::F_SETFL(OFlag::O_NONBLOCK)).is_ok()
             && stdin.write_all(format!("{line}\n").as_bytes()).is_ok()
     }

@@ -63,7 +63,7 @@ struct RealFlags {
     /// Run as a scheduler of a real run. FILE is its directory.
     #[arg(long = "as_scheduler", hide = true)]
     as_scheduler: bool,
-    /// Run as the stand-in for an app. FILE describes what it does.
+    /// Run as the stand-in program for an app. FILE describes how it behaves.
     #[arg(long = "as_app", hide = true)]
     as_app: bool,
 }

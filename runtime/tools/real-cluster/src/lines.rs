@@ -14,7 +14,8 @@ const PHRASES: [(&str, &str, &str); 24] = [
     ("elected ", " ballot ", "leader-elected"),
     ("leads under ballot ", "", "leader-serves"),
     ("no longer leads under ", "", "leader-demoted"),
-    // The reason may contain any of the following phrases.
+    // This entry must come before the other agent entries, because the reason in its line may
+    // contain any of their phrases.
     ("agent ", " is refused: ", "agent-refused"),
     ("agent ", " is admitted", "agent-registered"),
     ("agent ", " is back ", "agent-reregistered"),
@@ -38,7 +39,7 @@ const PHRASES: [(&str, &str, &str); 24] = [
     ("", " is asked to leave ", "asked-to-leave"),
 ];
 
-/// Occurrences that are not found by a phrase, besides the states of tasks.
+/// The events that steps can wait for, other than task states and the events in [`PHRASES`].
 const OTHERS: [&str; 9] = [
     "apps-placed",
     "deployment-started",
@@ -73,8 +74,8 @@ pub(crate) fn offers(text: &str) -> Option<u64> {
     if is_made { count.parse().ok() } else { None }
 }
 
-/// Reads a master's `task T of F on A: FROM -> TO`. Returns `T of F`, whether the master had the
-/// task before, and its new state.
+/// Parses a master's log line `task T of F on A: FROM -> TO`. Returns the part `T of F`, whether
+/// the master already had the task, and the task's new state.
 pub(crate) fn task_change(text: &str) -> Option<(&str, bool, TaskState)> {
     let (place, change) = text.strip_prefix("task ")?.rsplit_once(": ")?;
     let to = change.rsplit("-> ").next()?.split(' ').next()?;
@@ -109,7 +110,7 @@ pub(crate) fn split(line: &str, start: u64) -> Option<(Duration, &str)> {
     Some((since, rest.trim_start().split_once(' ')?.1))
 }
 
-/// A line for [`split`], with the current time.
+/// Formats a log line with the current time, in the format that [`split`] parses.
 pub(crate) fn stamped(text: &str) -> String {
     let now = time_of_day();
     let seconds = now / 1_000_000;

@@ -21,16 +21,17 @@ use tokio::time::{sleep, timeout};
 /// The command of a health check.
 pub(crate) const CHECK: &str = "test -e \"$MESOS_SANDBOX/healthy\"";
 
-/// The prefix of a readiness line in the file of starts. The process ID follows, and the app while
-/// the process is ready.
+/// The prefix of a line that records readiness in the file of task starts. It is followed by the
+/// process ID, and by the app's ID if the process is ready.
 pub(crate) const SERVES: &str = "serves ";
 
-/// The behaviour of a stand-in: the ranges in ms after which it becomes healthy, hangs and exits,
-/// and how long it takes to stop; then its exit status, and how many exits per billion have status
-/// 1 instead.
+/// The behaviour of a stand-in. The four ranges, in ms, are the times until it becomes healthy,
+/// until it hangs and until it exits, and how long it takes to stop. They are followed by its exit
+/// status, and by the number of exits per billion that use status 1 instead.
 type Described = ([Option<(u64, u64)>; 4], u8, u64);
 
-/// The argument of [`run`], which has only numbers. `script` is the app's command, if it is one.
+/// Encodes a stand-in's behaviour as the argument for [`run`]; the result contains only numbers.
+/// `script` is the app's command, if the simulator recognises it as a script.
 pub(crate) fn describe(how: &Behaviour, script: Option<Script>) -> String {
     let exactly = |time| SpanRange(time, time);
     // No `..`, so that a new key fails to compile until it is handled here.
@@ -62,7 +63,8 @@ pub(crate) async fn run(described: &str) -> Result<u8, Box<dyn Error>> {
     });
     let mut terminate = signal(SignalKind::terminate())?;
     let life = async {
-        // The timeout is expected: it makes the program hang.
+        // The timeout is not an error. It stops the server, which is how the stand-in simulates a
+        // hang.
         timeout(hangs, serve(healthy)).await.unwrap_or(Ok(()))?;
         record("")?;
         std::future::pending::<Result<u8, Box<dyn Error>>>().await
@@ -96,11 +98,13 @@ async fn serve(after: Duration) -> Result<(), Box<dyn Error>> {
     sleep(after).await;
     let mut ports = JoinSet::new();
     for port in var("PORTS").unwrap_or_default().split_terminator(',') {
-        // The network is that of this agent's namespace.
+        // Binding to all addresses is safe, because this process runs in its agent's network
+        // namespace.
         let listener = TcpListener::bind(format!("0.0.0.0:{port}")).await?;
         ports.spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {
-                // A check by TCP sends nothing, and a partition may end a request at any point.
+                // Limit the read and ignore its result: a TCP check sends nothing, and a partition
+                // may cut off a request at any point.
                 let _ = timeout(Duration::from_millis(200), stream.read(&mut [0; 4_096])).await;
                 let answer = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
                 let _ = stream.write_all(answer).await;

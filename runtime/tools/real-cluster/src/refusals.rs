@@ -18,10 +18,11 @@ use tepui_sim::world::World;
 const MASTERS_MAX: u64 = 7;
 const AGENTS_MAX: u64 = 50;
 const SCHEDULERS_MAX: u64 = 10;
-/// The most processes of tasks at the same time.
+/// The maximum number of task processes that may run at the same time.
 pub(crate) const RUNNING_MAX: u64 = 500;
 const STARTS_MAX: u64 = 2_000;
-/// The longest time before all faults are healed, and also after that.
+/// The maximum length of each phase of a run: the phase until all faults are healed, and the phase
+/// after that.
 const PHASE_MAX: Duration = Duration::from_secs(30 * 60);
 /// The shortest interval of a repeated step. Starting or isolating a process takes several
 /// milliseconds.
@@ -247,7 +248,7 @@ fn has_executors(target: &Target) -> bool {
     }
 }
 
-/// The key that a variant has in the file: `MachinesDown(..)` is `machines_down`.
+/// The scenario file's key for an enum variant: `MachinesDown(..)` becomes `machines_down`.
 fn key_of(variant: &dyn std::fmt::Debug) -> String {
     let mut key = String::new();
     for letter in format!("{variant:?}").chars() {

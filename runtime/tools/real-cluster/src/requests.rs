@@ -78,7 +78,8 @@ fn until_answered(hub: &Namespace, request: &Request) -> Response {
             let response = hub
                 .enter(|| Connection::open(address, TIMEOUT))
                 .and_then(|mut it| it.ask(request.method, &request.path, IN_JSON, body.as_bytes()));
-            // A redirect is not followed, because the leader is in the list too.
+            // Do not follow redirects, because the leader is among the addresses that are tried
+            // anyway.
             match response {
                 Ok(response) if matches!(response.status / 100, 2 | 4) => return response,
                 _ => {}

@@ -1,8 +1,8 @@
-//! A scheduler of the workloads `service`, `batch` and `execute` as a process. It has the logic of
-//! the simulated one, with a real journal and real connections.
+//! Runs a scheduler of the workloads `service`, `batch` and `execute` as a real process. It uses
+//! the same logic as the simulated scheduler, with a real journal and real connections.
 //!
-//! It reads `stop`, `teardown` or a number of instances from each line of its standard input. It
-//! logs its notices, the states that it receives, and what it still has to do.
+//! Each line of its standard input is `stop`, `teardown` or a number of instances. It logs the
+//! driver's notices, the task states that it receives, and its remaining work.
 
 use crate::{lines, stand_in};
 use serde::{Deserialize, Serialize};
@@ -33,10 +33,12 @@ use tokio::sync::Notify;
 /// The file in a scheduler's directory that has its [`Description`].
 pub(crate) const DESCRIPTION: &str = "description";
 
-/// Begins a line with a state that the scheduler has received, its framework and its task.
+/// The prefix of a log line that reports a task state which the scheduler has received, along with
+/// the framework and the task.
 pub(crate) const RECEIVED: &str = "received ";
 
-/// Begins a line with `true` if the scheduler is subscribed, and what it still has to do.
+/// The prefix of a log line that reports whether the scheduler is subscribed (`true` or `false`),
+/// followed by its remaining work.
 pub(crate) const STATUS: &str = "status ";
 
 const JOURNAL_BYTES: u64 = 1 << 20;

@@ -57,7 +57,8 @@ pub(crate) fn flags(spec: &Spec) -> NodeFlags {
             found.compare("agent", &json!(spec.config), &json!(base));
             let mut resources = spec.info.resources.to_string();
             for none in ["cpus:0", "mem:0", "disk:0", "gpus:0", "ports:[]"] {
-                // For a resource that is not listed, a real agent would offer what the host has.
+                // Resources that the simulated agent lacks must be listed explicitly, because a
+                // real agent would otherwise offer the host's amounts.
                 let mut listed = spec.info.resources.iter();
                 if !listed.any(|item| none.split(':').next() == Some(item.name())) {
                     resources.push_str(&format!(";{none}"));
@@ -96,7 +97,8 @@ impl NodeFlags {
     fn compare(&mut self, path: &str, given: &Value, base: &Value) {
         if let Some((_, flag)) = FLAGS.iter().find(|(setting, _)| *setting == path) {
             let own_name = path.rsplit('.').next().filter(|_| flag.is_empty());
-            // Defaults are passed too, because a real master has longer timeouts for elections.
+            // Pass the value even if it is the simulator's default, because a real master's
+            // defaults differ: its election timeouts are longer.
             let value = match (given["secs"].as_u64(), given["nanos"].as_u64(), given) {
                 (Some(secs), Some(nanos), _) => format!("{secs}.{nanos:09}secs"),
                 (.., Value::Null) => return,

@@ -15,8 +15,9 @@ pub(crate) fn record_start() -> String {
     format!("echo \"$$ $MESOS_FRAMEWORK_ID $MESOS_TASK_ID\" >> \"${DIRECTORY}/{STARTS}\"")
 }
 
-/// A task that behaves as the simulator assumes of `task`. The command is built from numbers only,
-/// and nothing is copied that could name a program, a file or an image.
+/// Returns a stand-in task that behaves as the simulator assumes that `task` does. Its command is
+/// built from numbers only, and nothing that could name a program, a file or an image is copied
+/// from `task`.
 pub(crate) fn of(task: &TaskInfo) -> TaskInfo {
     let is_stubborn = task.labels.iter().any(|label| label.key == STUBBORN_LABEL);
     let trap = if is_stubborn { "trap '' TERM; " } else { "" };

@@ -18,8 +18,9 @@ const WIPE_LASTS: Duration = Duration::from_millis(500);
 /// Something to do at a planned time.
 pub(crate) enum Planned {
     Step(usize),
-    /// Restarts the last of these processes for this step, and the others later. Each repetition
-    /// has its own list, because repetitions can overlap.
+    /// The next stage of a rolling restart, with the index of its step and the nodes still to
+    /// restart. The last node in the list is restarted now, and the others later. Each repetition
+    /// of the step has its own list, because repetitions can overlap.
     Roll(usize, Vec<usize>),
     Start(Vec<usize>),
     Resume(Vec<usize>),
@@ -211,7 +212,8 @@ impl<'a> Trial<'a> {
         Ok(true)
     }
 
-    /// Called before a node stops sending to all others.
+    /// Called before a fault cuts a node off from all others. If it is the leader, this records
+    /// when the leader was lost.
     fn silence(&mut self, node: usize) {
         if self.watch.leader == Some(node) {
             self.watch.lost = Some((self.watch.now(), false));
@@ -227,7 +229,8 @@ impl<'a> Trial<'a> {
                 _ => self.hosts.all[*node].node.kill(),
             }
         }
-        // Read the last log lines now, or they would be attributed to running processes.
+        // Read the last log lines of the killed processes now. Later they would be mistaken for
+        // lines of running processes.
         self.watch.look(&mut self.hosts)?;
         self.watch.check_processes(|_| true);
         for node in nodes {
@@ -260,7 +263,7 @@ impl<'a> Trial<'a> {
         if pairs.is_empty() {
             return Ok(false);
         }
-        // Senders that lose the same receivers are named together.
+        // In the announcement, group the senders that are cut off from the same receivers.
         let mut senders: BTreeMap<Vec<usize>, Vec<usize>> = BTreeMap::new();
         for own in pairs.chunk_by(|a, b| a.0 == b.0) {
             let receivers = own.iter().map(|(_, to)| *to).collect();
@@ -276,8 +279,8 @@ impl<'a> Trial<'a> {
             .collect::<Vec<_>>()
             .join("; ");
         self.watch.announce(&format!("partition: {cuts}"));
-        // Each sender takes several milliseconds. Cut off the leader first, because the timings
-        // start now.
+        // Cutting off each sender takes several milliseconds. Cut off the leader first, because the
+        // failover timings are measured from now.
         let is_leader = |(from, _): &(usize, usize)| self.watch.leader == Some(*from);
         let (first, others): (Vec<_>, Vec<_>) = pairs.iter().copied().partition(is_leader);
         self.hosts.network.cut(&first)?;

@@ -1,4 +1,5 @@
-//! Measures how long a cluster takes. Both runs are measured here, from the same lines.
+//! Measures how long a cluster takes for operations such as a failover. The simulated and the real
+//! run are both measured by this code, from log lines in the same format.
 
 use crate::lines;
 use std::collections::{BTreeMap, BTreeSet};
@@ -73,7 +74,8 @@ impl Timings {
                 who.clone_into(&mut self.leader);
                 (self.lost_at, self.has_offered) = (self.hit_at.take(), false);
                 self.returned.clear();
-                // A launch that spans an election would measure the election.
+                // Discard the launches that are in progress, because their latency would include
+                // the election.
                 self.staged.clear();
                 self.add("election", self.lost_at, at);
             }
@@ -129,7 +131,7 @@ mod tests {
             "pause: leader",
             "partition: { isolate: leader }",
         ] {
-            // One instance does not fit, so the framework still accepts offers.
+            // Only four of the five instances fit, so the framework keeps asking for offers.
             let text = format!(
                 "cluster: {{ agents: 2, resources: 'cpus:1.2;mem:999' }}\n\
                  workload: [ {{ service: {{ instances: 5 }} }} ]\n\

@@ -30,11 +30,11 @@ pub(crate) const INVARIANTS: [&str; 4] = [
 /// The exit status of a process whose flags are invalid.
 const EXIT_USAGE: i32 = 2;
 
-/// An assertion from `expect.serving`.
+/// An assertion from `expect.serving`: the minimum number of ready instances of an app.
 pub(crate) struct Demand {
     pub least: u64,
-    /// The fewest ready instances since enough were first ready, and the number of faults that had
-    /// started by then.
+    /// Set once enough instances are ready for the first time: the lowest number of ready instances
+    /// since then, and the number of faults that had started by then.
     pub met: Option<(u64, u64)>,
 }
 
@@ -45,7 +45,7 @@ impl Demand {
     }
 }
 
-/// When the run began, also as a [`lines::time_of_day`].
+/// When the run began, both as an `Instant` and as a [`lines::time_of_day`].
 struct Began(Instant, u64);
 
 impl Default for Began {
@@ -58,7 +58,7 @@ impl Default for Began {
 pub(crate) struct Watch {
     began: Began,
     is_verbose: bool,
-    /// The processes of tasks that ran when they were last checked, by their ids.
+    /// The task processes that were alive at the last check, by process ID.
     pub processes: BTreeMap<u32, (FrameworkId, TaskId)>,
     pub tasks: TaskChecker,
     pub timings: Timings,
@@ -68,14 +68,14 @@ pub(crate) struct Watch {
     last_leader: Option<usize>,
     /// The instance of `tepui service` that leads.
     pub instance: Option<usize>,
-    /// The instances that have led.
+    /// The instances of `tepui service` that have been the leader at some point.
     instances: BTreeSet<usize>,
     /// The app of each ready process.
     serves: BTreeMap<u32, String>,
     /// The apps of the processes that became ready since the steps were last checked.
     pub healthy: Vec<String>,
     pub demands: BTreeMap<String, Demand>,
-    /// The ids of the agents that the masters have not given up.
+    /// The IDs of the registered agents that the masters have not marked unreachable or removed.
     pub admitted: BTreeSet<String>,
     /// The ids of the frameworks that the masters have removed.
     pub removed: BTreeSet<String>,
@@ -111,7 +111,7 @@ impl Watch {
         *self.counts.entry(name).or_default() += more;
     }
 
-    /// Raises a count of milliseconds to `took`.
+    /// Records a maximum: sets the counter `name` to `took`, in milliseconds, if that is larger.
     pub fn longest(&mut self, name: &'static str, took: Duration) {
         let longest = self.counts.entry(name).or_default();
         *longest = (took.as_millis() as u64).max(*longest);
@@ -179,7 +179,8 @@ impl Watch {
                 );
             }
         }
-        // The starts are read after the logs, so that each precedes all states of its task.
+        // Read the file of task starts after the logs, but process it first. That way a task's
+        // start is always seen before any state that the logs report for it.
         while let Some(line) = hosts.starts.line()? {
             let serves = line.strip_prefix(program::SERVES);
             match serves.and_then(|rest| rest.split_once(' ')) {
@@ -299,8 +300,9 @@ impl Watch {
                 .iter()
                 .any(|(at, id)| *id == key.0 && self.instances.contains(at))
         {
-            // `tepui service` logs no states, so the leader's are counted. They are not checked:
-            // a new leader may have an older state than the last one had.
+            // `tepui service` does not log task states, so count the states that the leading master
+            // logs. Ignore violations, because a new leading master may report an older state than
+            // the previous one did.
             let _ = self.on_state(self.instance, key, state);
         } else if let Some(status) = text.strip_prefix(scheduler::STATUS) {
             let (is_subscribed, missing) = status.split_once(' ').unwrap_or_default();
@@ -366,8 +368,8 @@ impl Watch {
     ) -> Result<(), Broken> {
         self.check_processes(|id| *id == task);
         let result = self.tasks.on_told(&framework, &task, state);
-        // Acknowledgements are not logged. So a scheduler that was restarted may receive any state
-        // of a task again, as if it had not stored the last one.
+        // Acknowledgements are not logged. So the checker must allow a restarted scheduler to
+        // receive any state of a task again, as if it had not stored the last one.
         self.tasks.on_update(&framework, &task, true);
         let occurrence = state.name().to_ascii_lowercase().replace('_', "-");
         self.occurrences.push((occurrence, node));
@@ -392,7 +394,8 @@ fn task_key(text: &str) -> Option<(FrameworkId, TaskId)> {
 mod tests {
     use super::*;
 
-    /// The invariant that these starts of processes and states of one task break.
+    /// Feeds these events of one task (process starts and states) to the checker, and returns the
+    /// invariant that they violate.
     fn broken_by(events: &[&str]) -> Option<&'static str> {
         let mut watch = Watch::default();
         for event in events {

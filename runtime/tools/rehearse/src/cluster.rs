@@ -14,8 +14,8 @@ use tepui_services::placement::Reliability;
 use tepui_services::{App, AppView, PathId, Services, VolumeState};
 use tepui_workload::Census;
 
-/// The most agents of a rehearsal. Larger ones take minutes, and more memory than most computers
-/// have.
+/// The maximum number of agents in a rehearsal. Larger rehearsals take minutes, and more memory
+/// than most computers have.
 const AGENTS_MAX: usize = 5_000;
 
 /// An app of the cluster.
@@ -29,7 +29,8 @@ pub struct Service {
     pub reliability: Vec<Reliability>,
     /// The longest time that an instance has been running without becoming ready.
     pub starting_for: Duration,
-    /// Whether the app stays as it is unless it is changed or loses a host.
+    /// Whether the app is stable: it starts and stops no tasks, unless it is changed or loses a
+    /// host.
     pub is_steady: bool,
 }
 
@@ -44,7 +45,8 @@ impl Service {
     }
 }
 
-/// A job that stands for all jobs with the same size and constraints.
+/// A job that represents all jobs with the same size and constraints, and the machines on which
+/// they can run.
 pub struct JobPlaces {
     pub job: Job,
     /// The open machines on which a run would fit if they were empty.
@@ -53,7 +55,7 @@ pub struct JobPlaces {
 
 /// A cluster as a rehearsal uses it.
 pub struct Cluster {
-    /// It has at most one scheduler of apps, and one of jobs.
+    /// The export, which has at most one app scheduler and one job scheduler.
     pub export: Export,
     /// The agents that are not unreachable, in the order of the export. Only their names and
     /// attributes are set.
@@ -64,7 +66,7 @@ pub struct Cluster {
     pub apps: BTreeMap<String, Service>,
     pub jobs: Vec<JobPlaces>,
     pub defects: Defects,
-    /// Sentences about what is left out.
+    /// Notes for the user about the parts of the cluster that the rehearsal leaves out.
     pub notes: Vec<String>,
 }
 
@@ -160,7 +162,7 @@ impl Cluster {
         &self.export.agents[&self.agent_ids[machine]]
     }
 
-    /// Whether tasks may have to leave a machine without any change.
+    /// Whether tasks may have to leave this machine even without the rehearsed change.
     fn is_leaving(&self, machine: usize) -> bool {
         let agent = self.agent(machine);
         let operator = &self.export.operator;
@@ -175,7 +177,8 @@ impl Cluster {
         Duration::from_millis(millis.try_into().unwrap_or(0))
     }
 
-    /// Whether an app with `count` instances waits for no further one.
+    /// Whether an app that has `count` instances is complete, so that it waits for no further
+    /// instance.
     fn has_all(&self, view: &AppView, count: usize) -> bool {
         let app = &view.definition.app;
         if !app.every_agent || app.instances == 0 {
@@ -195,7 +198,8 @@ impl Cluster {
             return;
         };
         let existing = existing_instances(&self.export, services);
-        // The scheduler may delete these volumes, which frees capacity.
+        // Find the apps with volumes that are not attached. The scheduler may delete such volumes
+        // at any time, which frees capacity.
         let volumes = services.volumes().into_iter();
         let unattached: BTreeSet<PathId> = volumes
             .filter(|volume| volume.state != VolumeState::Attached)

@@ -13,7 +13,7 @@ use tepui_page::encoded;
 use tepui_plan::input::files::{PAGE_BYTES_MAX, read_bytes};
 use tepui_services::export::Program;
 
-/// How many definitions one request asks for, and the most requests for one list.
+/// The number of definitions to request per page, and the maximum number of pages for one list.
 const PAGE: usize = 500;
 const PAGES_MAX: usize = 400;
 
@@ -26,7 +26,7 @@ fn unreadable(message: String) -> Failure {
 }
 
 fn page(get: Get<'_>, path: &str) -> Result<Value, Failure> {
-    // Exit code 1 is the verdict about a change, so a failed request must not have it.
+    // Exit code 1 means that the rehearsed change fails, so map a failed request to another code.
     let body = get(path).map_err(|failure| match failure.code {
         code::FAILED => unreadable(failure.message),
         _ => failure,
@@ -65,7 +65,8 @@ fn list(get: Get<'_>, things: &str, selector: &str) -> Result<Value, Failure> {
     )))
 }
 
-/// The names or ids of the frameworks of apps and of jobs. An empty one chooses the usual one.
+/// The names or IDs of the app scheduler's and the job scheduler's frameworks. An empty string
+/// selects the default framework.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Selectors<'a> {
     pub apps: &'a str,
@@ -102,8 +103,8 @@ fn describe(get: Get<'_>, selectors: Selectors<'_>) -> Result<Value, Failure> {
     Ok(copy)
 }
 
-/// Reads the apps' programs, which an export omits. They determine whether a file replaces an app's
-/// instances.
+/// Reads the apps' programs, which an export omits. They are needed to decide whether the
+/// definitions in the user's file replace an app's instances.
 pub fn programs(get: Get<'_>, selector: &str) -> Result<Programs, Failure> {
     let mut programs = Programs::new();
     for item in items(&list(get, "apps", selector)?["items"]) {

@@ -9,7 +9,7 @@ pub fn definitions(file: &Value) -> &[Value] {
         .map_or(std::slice::from_ref(file), Vec::as_slice)
 }
 
-/// A sentence about misspelt keys of a file, which change nothing.
+/// A warning about unknown keys in the file. They are probably misspelt, and have no effect.
 pub fn ignored_keys(definition: &Value) -> Option<String> {
     tepui_documents::unknown_keys(tepui_documents::Kind::of(definition), definition)
 }

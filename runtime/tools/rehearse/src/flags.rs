@@ -77,7 +77,7 @@ pub struct Flags {
     pub(crate) to: To,
 }
 
-/// How programs behave, which definitions do not specify.
+/// Assumptions about how the apps' programs behave, since app definitions do not specify that.
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Programs")]
 pub(crate) struct Programs {

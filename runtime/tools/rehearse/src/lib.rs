@@ -50,7 +50,8 @@ use tepui_sim::explain;
 /// The most bytes of a definition, as for `tepui run`.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// The exit code if all runs went well, but something that matters is not known.
+/// The exit code if all runs passed, but the verdict depends on something that the rehearsal cannot
+/// determine.
 const CANNOT_TELL: u8 = 7;
 
 /// Runs `tepui rehearse`.
@@ -64,7 +65,8 @@ pub fn run(flags: &Flags) -> ExitCode {
     }))
 }
 
-/// Reads the snapshot or the live cluster. Only a live cluster has programs to compare `file` with.
+/// Reads the saved snapshot or the live cluster. Only a live cluster provides the apps' current
+/// programs, with which the definitions in `file` are compared.
 fn read_cluster(
     flags: &Flags,
     file: Option<&Value>,
@@ -101,8 +103,8 @@ fn read_cluster(
     Ok((cluster, programs))
 }
 
-/// Runs `tepui rehearse`, and returns the exit code. `say` receives each line of the standard
-/// output, and `watch` the flag that Ctrl-C should set.
+/// Runs `tepui rehearse`, and returns the exit code. `say` is called with each line of standard
+/// output. `watch` is called with the flag that the caller should set on Ctrl-C.
 ///
 /// # Errors
 /// If the cluster or the change cannot be read.
@@ -237,7 +239,8 @@ fn conclude(
     Ok(code)
 }
 
-/// The verdict of `--json`, and the exit code. `runs` were requested.
+/// Returns the verdict for the `--json` output, and the exit code. `runs` is the number of runs
+/// that the user requested.
 fn verdict(rehearsal: &Rehearsal, runs: u64) -> (&'static str, u8) {
     let shown = rehearsal.shown();
     match shown.wrong {

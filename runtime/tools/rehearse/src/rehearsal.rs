@@ -1,4 +1,5 @@
-//! The order of runs: a few for the first answer, then the rest, then smaller ones if any failed.
+//! Schedules the runs of a rehearsal: a few for a preliminary answer, then the rest. If any run
+//! failed, it then tries a smaller version of the change.
 //!
 //! Seeds run in batches of fixed sizes, so that the answer does not depend on the number of cores.
 
@@ -14,14 +15,15 @@ use tepui_node::cli::Failure;
 /// Receives lines of output.
 pub type Say<'a> = &'a mut dyn FnMut(&str);
 
-/// The runs before the first answer. Large clusters have half as many.
+/// The number of runs before the preliminary answer. Large clusters use half as many.
 const FIRST: u64 = 4;
 const AGENTS_LARGE: usize = 200;
 
 /// The number of runs between two checks whether to continue.
 const BATCH: u64 = 32;
 
-/// How often a log receives a line about the progress. A terminal has a bar instead.
+/// The interval between progress lines if the output is not a terminal. A terminal shows a progress
+/// bar instead.
 const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 
 /// The results of rehearsing a change.
@@ -81,7 +83,8 @@ impl Rehearsal {
         }
         let mut all = Rehearsal::of(runner, change, played);
         if all.should_continue(runs) {
-            // Count all requested runs, because the remaining losses will still be tried.
+            // Pass the requested number of runs, and not the number so far. Otherwise losses that
+            // later runs will try would be reported as uncertainties.
             all.uncertainties = uncertainties::find(runner.cluster, &all.change, runs as usize);
             say(&format!("So far: {}", all.answer()));
         }
@@ -106,7 +109,8 @@ impl Rehearsal {
         }
     }
 
-    /// Whether more runs are needed. After a failure, only the remaining losses are of interest.
+    /// Whether more runs are needed. Once a run has failed, further runs are useful only for losses
+    /// that have not been tried yet.
     fn should_continue(&self, runs: u64) -> bool {
         (self.count as u64) < runs && (self.wrong == 0 || self.count < self.change.losses.len())
     }

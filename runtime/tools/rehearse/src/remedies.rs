@@ -24,8 +24,9 @@ pub fn find(runner: &Runner<'_>, change: &Change, failed: &[&RunResult]) -> Vec<
     let failed = &failed[..failed.len().min(SEEDS_MAX)];
     let helps = |other: &Change| {
         failed.iter().all(|run| {
-            // A remedy for a change that never finishes does not also have to prevent a short
-            // outage.
+            // If the original change never finished, and its removal of hosts also caused an
+            // outage, a remedy only has to let the change finish. It need not prevent that outage
+            // too.
             let is_better = |new: RunResult| match (new.wrong, &run.wrong) {
                 (Some(RunFailure::TooFew(id)), Some(RunFailure::NotDone(_))) => {
                     run.apps.get(&id).is_some_and(|old| old.least < old.floor)
@@ -65,7 +66,8 @@ fn short(run: &RunResult) -> impl Iterator<Item = (&String, &Serving)> {
         .filter(|(_, serving)| serving.at_end < serving.wanted)
 }
 
-/// If one app is scaled: the same change with only as many instances as did fit.
+/// If the change scales a single app, returns the same change with only as many instances as fitted
+/// in the failed run.
 fn fewer(change: &Change, run: &RunResult) -> Option<(String, Change)> {
     let (id, serving) =
         short(run).find(|(id, _)| change.orders.scale.iter().any(|one| one.0 == **id))?;
@@ -114,8 +116,8 @@ fn of_definition(change: &Change, run: &RunResult, is_stuck: bool) -> Vec<(Strin
             }
         });
     }
-    // The remaining settings lower the required number of ready instances, which does not fix an
-    // outage.
+    // The following remedies lower the required number of ready instances. That cannot fix an
+    // outage, so they are tried only if the change is stuck.
     let count = app.instances as usize;
     if is_stuck && count > 0 && app.upgrade.min_healthy(count) == count {
         let percent = (count - 1) * 100 / count;
@@ -147,8 +149,8 @@ fn starting_first(change: &Change) -> Option<(String, Change)> {
     Some((text.into(), other))
 }
 
-/// Tries a working program. While a broken program occupies the only free capacity, the scheduler
-/// reports a lack of capacity.
+/// Tries the same change with a working program. That may be the real fix, because the scheduler
+/// reports a lack of capacity while a broken program occupies the only free capacity.
 fn working_program(change: &Change) -> Option<(String, Change)> {
     let mut other = change.clone();
     let programs = &mut other.programs;
@@ -244,7 +246,8 @@ fn more_agents(
         let resources = &cluster.agent(machine).info.resources;
         [resources.scalar("cpus"), resources.scalar("mem")]
     };
-    // An agent that has an instance satisfies the constraints on attributes.
+    // Prefer to copy an agent that already runs an instance of the app, because it satisfies the
+    // app's constraints on attributes.
     let ids = short(run)
         .map(|(id, _)| id)
         .chain(change.orders.after.keys());
@@ -261,7 +264,8 @@ fn more_agents(
         added: (model, count),
         ..change.clone()
     };
-    // At most one agent per instance can help. If that many do not help, fewer will not either.
+    // Adding more than one agent per instance cannot help. Try that maximum first: if it does not
+    // help, fewer agents will not either.
     let most = run
         .apps
         .values()
@@ -289,7 +293,8 @@ fn spread(runner: &Runner<'_>, change: &Change, run: &RunResult) -> Option<Strin
         apps.find(|(_, one)| one.homes.iter().all(|home| change.removes(*home, run.seed)))?;
     let advice = match service.homes.len() {
         0 => return None,
-        // A second instance would have an empty volume.
+        // Do not suggest more instances for an app with a persistent volume, because a second
+        // instance would start with an empty volume.
         _ if service.app().is_resident() && change.losses.is_empty() => {
             format!(
                 "Move the data of {id} first, with `tepui volumes move`: it cannot leave alone."

@@ -1,5 +1,5 @@
-//! Work that may take the free capacity first, but that the runs do not simulate, or not at the
-//! right time.
+//! Detects competing work that could take the free capacity before the change does, but that the
+//! runs do not simulate, or not at the right time.
 
 use crate::change::Change;
 use crate::cluster::{Cluster, Service};
@@ -8,13 +8,14 @@ use tepui_core::ids::AgentId;
 use tepui_services::placement::Reliability;
 use tepui_services::{App, AppChange, Change as Request, Mode, PathId, Services};
 
-/// A sentence that explains why such work makes the verdict uncertain, if it does. `seeds` have
-/// different losses.
+/// Returns a sentence for the user if competing work makes the verdict uncertain. `seeds` has one
+/// seed for each different loss.
 pub fn uncertainty(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<String> {
     let is_searching = (cluster.services.as_ref()).is_some_and(Services::is_searching);
     let mut changed = change.orders.after.values().filter(|app| app.instances > 0);
     let mut agents = cluster.export.agents.keys();
-    // The scheduler keeps searching while an unknown task may be running on a disconnected agent.
+    // The scheduler keeps searching for existing tasks as long as an unknown one may run on a
+    // disconnected agent. The outcome for a changed app with persistent volumes is then uncertain.
     if is_searching
         && let Some(app) = changed.find(|app| app.is_resident())
         && agents.any(|id| !cluster.export.answers(id))
@@ -29,12 +30,14 @@ pub fn uncertainty(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<
         .filter(|app| app.is_resident());
     let searched = waiting.find(|app| !change.orders.after.contains_key(app.id.as_str()));
     let hit = other_framework(cluster, change, seeds);
-    // The runs cannot predict when such an app retries.
+    // A waiting app with persistent volumes whose tasks keep failing will reserve resources when it
+    // retries, and the runs cannot predict when that happens.
     let reserves_later = |one: &Service| {
         one.app().is_resident() && one.waits() && one.reliability.contains(&Reliability::Fails)
     };
     let has_load = !cluster.export.waiting.is_zero() || cluster.apps.values().any(reserves_later);
-    // The resources of a removed app are offered just when the new apps request theirs.
+    // If the change removes an app, waiting apps compete for its resources: they are offered at the
+    // same time as the new apps request theirs.
     let races = !change.orders.removed.is_empty() && cluster.apps.values().any(Service::waits);
     if searched.is_none() && hit.is_none() && !has_load && !races {
         return None;
@@ -71,7 +74,7 @@ fn rescued(app: &App) -> String {
     Uncertainty::Rescued(name).to_string()
 }
 
-/// The name of a framework without apps that loses a task.
+/// The name of a framework, other than the app scheduler, that loses a task through the change.
 fn other_framework<'a>(cluster: &'a Cluster, change: &Change, seeds: &[u64]) -> Option<&'a str> {
     let is_removed = |id: &AgentId| {
         let machine = cluster.machine_of(id);

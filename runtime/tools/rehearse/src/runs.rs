@@ -24,7 +24,8 @@ pub const BROKEN: u8 = 6;
 /// How many instances of one app were ready during a run.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Serving {
-    /// How many were ready before the change, should be ready after it, and must always be ready.
+    /// The number of instances that were ready before the change. The next fields say how many
+    /// should be ready after it, and how many must be ready at all times.
     pub before: u32,
     pub wanted: u32,
     pub floor: u32,
@@ -72,12 +73,13 @@ pub struct Runner<'a> {
 }
 
 impl Runner<'_> {
-    /// The snapshot from which the run of a seed starts.
+    /// The snapshot from which the run with this seed starts.
     pub fn copy(&self, change: &Change, seed: u64) -> Value {
         tepui_export::file::write(&scenario::copy(self.cluster, change, seed))
     }
 
-    /// The scenario of a seed, with `copy` if that is given.
+    /// The scenario text for the run with this seed. It embeds the snapshot `copy`, if that is
+    /// given.
     pub fn text(&self, change: &Change, seed: u64, copy: Option<&Value>) -> String {
         let cluster = self.cluster;
         let stage = Stage {
@@ -113,7 +115,8 @@ impl Runner<'_> {
         }
     }
 
-    /// The results by seed. After Ctrl-C, the last ones are missing.
+    /// Runs these seeds, and returns their results in order. After Ctrl-C, the last results are
+    /// missing.
     pub fn many(
         &self,
         change: &Change,
@@ -193,7 +196,9 @@ impl Runner<'_> {
                 false => format!("fails. {}", one.why),
             });
         let mut wrong = wrong(outcome, world, failure, &apps);
-        // The scheduler would quote the exit status of a simulated program.
+        // If an app is known to fail in the real cluster, report that as the reason. The
+        // scheduler's own reason would quote the exit status of the simulated program, which would
+        // mislead the user.
         if let Some(RunFailure::NotDone(why)) = &mut wrong {
             for (id, Serving { at_end, wanted, .. }) in &apps {
                 if at_end < wanted

@@ -21,20 +21,23 @@ use tepui_workload::{SecretVersions, Secrets};
 /// The existing apps that the run of a seed simulates.
 pub fn simulated<'a>(cluster: &'a Cluster, change: &Change, seed: u64) -> BTreeSet<&'a str> {
     let after = &change.orders.after;
-    // The scheduler learns about a full agent only through its own tasks on that agent.
+    // An app that runs on every agent needs the scheduler to have seen all agents. A full agent is
+    // never offered, so the scheduler sees it only through the tasks of other apps on it.
     let needs_all_agents = after.values().any(|app| app.every_agent);
     let apps = cluster.apps.iter().filter(|(id, service)| {
         if change.is_alone && service.waits() && service.view.deployment.is_none() {
             return change.concerns(id, cluster, seed);
         }
-        // An app with dependencies can determine the order of two changed apps.
+        // Simulate an unchanged app that has dependencies if several apps are changed, because a
+        // chain of dependencies through it can determine their order.
         let links_apps = after.len() > 1 && !service.app().dependencies.is_empty();
         !service.is_steady || needs_all_agents || links_apps || change.concerns(id, cluster, seed)
     });
     apps.map(|(id, _)| id.as_str()).collect()
 }
 
-/// The jobs that run once: a changed one, and those whose only machines are drained or lost.
+/// The jobs that the scenario runs once: the changed job, and the jobs that can run only on
+/// machines which are drained or lost.
 pub fn jobs<'a>(cluster: &'a Cluster, change: &'a Change, seed: u64) -> Vec<&'a Job> {
     let new = change.orders.job.as_ref();
     let homeless = cluster
@@ -154,7 +157,8 @@ impl Stage<'_> {
         hosts.chain(added).map(agent).collect()
     }
 
-    /// How programs behave: old ones, or those of a new definition.
+    /// The simulated behaviour of programs: that of a new definition if `is_new` is set, and
+    /// otherwise that of the existing ones.
     fn behave(&self, is_new: bool) -> Value {
         let programs = &self.change.programs;
         let mut behave = json!({
@@ -219,8 +223,8 @@ impl Stage<'_> {
         let change = self.change;
         let jobs = jobs(self.cluster, self.change, self.seed);
         let [begin, drain, loss] = change.times(self.seed);
-        // Do not launch a job run on a host that is about to be removed, or whose loss the master
-        // has not detected yet. The run would count as started.
+        // Delay the job until the hosts are removed, and until the master has detected their loss.
+        // A job run that was launched on such a host would wrongly count as started.
         let settings = &self.cluster.export.settings;
         let wait = if !change.losses.is_empty() {
             settings.agent_timeout() + settings.agent_ping_timeout * 2
@@ -275,7 +279,7 @@ impl Stage<'_> {
         let last_step: Duration = change.times(self.seed).into_iter().sum();
         let mut liveness = json!({
             "heal": false,
-            // This is only a deadline for the steps.
+            // This is only a deadline by which the steps must be done, not a fixed waiting time.
             "after": time(last_step + Duration::from_secs(600)),
             "within": time(change.within),
         });

@@ -155,7 +155,7 @@ fn new_versions_that_do_not_work_go_wrong() {
         1,
         &["is not over"],
     );
-    // This deployment is done before the first crash.
+    // The deployment finishes before the program's first crash.
     directory.expect(
         "--restart /api --crashes-after 1min",
         1,

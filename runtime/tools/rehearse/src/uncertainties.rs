@@ -108,8 +108,8 @@ fn unknown_apps(cluster: &Cluster, is_removed: &dyn Fn(usize) -> bool) -> Option
         .then(|| "Apps that you may not see can lose instances, and are not simulated.".into())
 }
 
-/// `tepui run` posts the job after the apps are deployed, but a rehearsal could place it during the
-/// deployment.
+/// Returns an uncertainty if the change has both a job and a rolling update of an app. `tepui run`
+/// posts the job after the apps are deployed, but a rehearsal could place it during the update.
 fn job_after_upgrade(cluster: &Cluster, change: &Change) -> Option<String> {
     change.orders.job.as_ref()?;
     let mut versions = change.orders.new_versions.iter();
@@ -119,20 +119,24 @@ fn job_after_upgrade(cluster: &Cluster, change: &Change) -> Option<String> {
     ))
 }
 
-/// The simulated programs work, but the real ones of this version may not.
+/// Returns an uncertainty if the change starts tasks of an app's current version, and that version
+/// may be failing. The simulated programs work, but the real ones may not.
 fn failing(change: &Change, service: &Service) -> Option<String> {
     let id = service.app().id.as_str();
     let is_shrunk = |app: &App| app.instances <= service.serving && !change.removes_hosts();
     if service.serving == 0 && !change.orders.after.contains_key(id) && !change.starts_first {
-        // The app has no instance to lose, and no drain waits for its replacements.
+        // The app has no ready instance that it could lose, and no drain waits for replacements of
+        // its instances, so its failures do not matter.
         return None;
     }
     let is_restarted = change.orders.restart.iter().any(|other| other == id);
     let starts_none = change.orders.after.get(id).is_some_and(is_shrunk) && !is_restarted;
     let starts_current = !change.orders.new_versions.contains(id) && !starts_none;
-    // Failed checks do not count during the grace period, so only the elapsed time reveals them.
+    // Failed health checks are not reported during the grace period. The only sign of them is an
+    // instance that has been starting for longer than assumed.
     let is_late = service.starting_for > change.programs.healthy_after[1];
-    // The runs have simulated a version of which all tasks fail.
+    // A version whose tasks all fail is not an uncertainty, because the runs simulate that. A
+    // version whose tasks fail only sometimes is one.
     let is_unknown = service.reliability.contains(&Reliability::Mixed)
         || (is_late && !service.reliability.contains(&Reliability::Fails));
     (is_unknown && starts_current).then(|| Uncertainty::Failures(name(service)).to_string())
@@ -145,7 +149,8 @@ fn name(service: &Service) -> Name {
     }
 }
 
-/// After an election, masters wait longer for an agent than a simulated one would.
+/// Returns an uncertainty if the app depends on an agent that has not reregistered since an
+/// election. Real masters wait longer for such an agent than the simulated master would.
 fn awaited_host(cluster: &Cluster, service: &Service) -> Option<String> {
     let listed = &cluster.framework_of_apps()?.tasks;
     let task = service.view.tasks.values().find(|task| {
@@ -156,7 +161,8 @@ fn awaited_host(cluster: &Cluster, service: &Service) -> Option<String> {
     Some(Uncertainty::UnresponsiveHost(name(service), task.agent.hostname.clone()).to_string())
 }
 
-/// The runs count instances, but do not check whether the canaries can still be promoted.
+/// Returns an uncertainty if the change removes a host that runs a canary. The runs only count
+/// instances, and do not check whether the canaries can still be promoted.
 fn lost_canary(
     cluster: &Cluster,
     service: &Service,
@@ -178,13 +184,15 @@ fn unused_network(cluster: &Cluster, change: &Change) -> Option<String> {
     Some(uncertainty.to_string())
 }
 
-/// The scheduler refuses a service port that a hidden app has.
+/// Returns an uncertainty if the app asks for a new service port. An app that the user may not view
+/// could already use that port, and the scheduler would then refuse the change.
 fn new_port(cluster: &Cluster, app: &App) -> Option<String> {
     let apps = cluster.framework_of_apps()?.apps()?;
     let current = cluster.apps.get(app.id.as_str());
     let is_known =
         |port: &u16| current.is_some_and(|one| one.app().service_ports().any(|p| p == *port));
-    // Ports within the scheduler's range were assigned automatically, unless the file specifies
+    // Check only ports outside the scheduler's range for automatic assignment. Ports inside that
+    // range are assumed to have been assigned automatically, although the file could also specify
     // them.
     let is_named = |port: &u16| *port != 0 && !apps.config.service_ports.contains(port);
     let port = app

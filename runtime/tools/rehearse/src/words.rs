@@ -57,7 +57,7 @@ pub fn share(part: u32, all: u32) -> u64 {
     u64::from(part.min(all)) * 1_000_000 / u64::from(all)
 }
 
-/// The answer if all runs went well. `worst` is one of them.
+/// The verdict if all runs passed. `worst` is the run that it describes.
 pub fn fits(worst: &RunResult, runs: usize, times: [Duration; 2]) -> String {
     let [median, longest] = times.map(time);
     let which = match runs {
@@ -189,7 +189,7 @@ pub fn goes_wrong(change: &Change, run: &RunResult, wrong: &RunFailure) -> Strin
     }
 }
 
-/// In how many of the runs, and with which of several losses, it went wrong.
+/// Says how many of the runs failed, and with which losses if the runs lost different hosts.
 pub fn how_often(change: &Change, runs: &[RunResult]) -> String {
     let failed = || runs.iter().filter(|run| run.wrong.is_some());
     let text = format!(
@@ -311,7 +311,8 @@ fn adaptive(cluster: &Cluster, change: &Change, run: &RunResult) -> Vec<String> 
     promoted.into_iter().chain(scaled).collect()
 }
 
-/// Why the tasks of an app fail in the cluster, and so in the runs.
+/// Why the tasks of an app are failing in the real cluster, if they are. The runs simulate the same
+/// failure.
 pub fn defect(defects: &Defects, id: &str) -> Option<String> {
     let mut volumes = defects.missing_volumes.iter();
     if volumes.any(|key| PathId::of_volume(key).is_some_and(|app| app.as_str() == id)) {

@@ -18,8 +18,8 @@ pub enum Part {
 
 /// Writes the snapshot, and returns lines that describe what it contains and omits.
 pub(crate) fn save(mut parts: Vec<Part>, at: i64, path: &Path) -> Result<Vec<String>, String> {
-    // The recording of a crashed leader ends while it is still the leader, so use the latest
-    // leader.
+    // A crashed leader's recording stops while it still is the leader, so several nodes can appear
+    // to lead. Use the most recent leader.
     parts.sort_by_key(|part| match part {
         Part::Master(ballot, _) => ballot.round,
         Part::Scheduler(_, term, _) => *term,

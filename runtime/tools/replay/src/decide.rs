@@ -1,4 +1,5 @@
-//! Passes the recorded inputs of a segment to its state, and compares the effects.
+//! Replays the recorded inputs of a segment on its recorded state, and compares the resulting
+//! effects with the recorded ones.
 
 use crate::copy::Part;
 use crate::incident::Segment;
@@ -13,7 +14,7 @@ use tepui_recorder::pack::Packer;
 use tepui_recorder::unpack::{Unpacker, Unreadable};
 use tepui_recorder::{Ending, format, tape};
 
-/// How many of a segment's last messages are kept for the HTML report, and how much of each.
+/// How many of a segment's last messages are kept for the HTML report, and how many bytes of each.
 const MESSAGES_MAX: usize = 1000;
 const MESSAGE_BYTES_MAX: usize = 400;
 /// How much of an input or an effect is shown with a difference.
@@ -43,7 +44,7 @@ pub struct Decided {
     pub inputs: u64,
     pub effects: u64,
     pub difference: Option<Finding>,
-    /// The node panicked, and the replay did so too.
+    /// Set if the recorded node panicked, and the replay reproduced the panic.
     pub panic: Option<Finding>,
     pub messages: VecDeque<(i64, String)>,
     pub observed: Observed,
@@ -129,7 +130,8 @@ impl<M: Replayed> Replay<'_, M> {
             let ending = steps.unpack()?;
             let is_later = self.order.query.is_some_and(|query| query.at < now.wall.0);
             if is_later || ending == Ending::Restored {
-                // The state at the beginning of a segment has no time of its own.
+                // If no step was replayed yet, use this step's time, because the state at the
+                // beginning of a segment has no time of its own.
                 self.now.get_or_insert(now);
                 return Ok(false);
             }
@@ -166,7 +168,8 @@ impl<M: Replayed> Replay<'_, M> {
         }
     }
 
-    /// What went wrong, and the effect that it concerns.
+    /// Replays one input. If the result differs from the recording, or the step panics, returns a
+    /// description of the problem and the effect concerned, if any.
     fn step(
         &mut self,
         now: Now,
@@ -204,7 +207,8 @@ impl<M: Replayed> Replay<'_, M> {
             .count();
         let count = recorded.len();
         self.decided.effects += same as u64;
-        // Effects after one that stops the node are not recorded.
+        // If an effect stopped the node, the later effects of that step were not recorded, so the
+        // replay may have more effects than the recording.
         if same == count && (effects.len() == count || ending != Ending::Whole) {
             let what = match ending {
                 Ending::Panicked => "the node panicked, and the replay does not: see its log",

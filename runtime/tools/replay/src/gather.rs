@@ -22,7 +22,8 @@ use tepui_scenario::units::parse_duration;
 pub struct Flags {
     /// The file to write. It must not exist.
     file: PathBuf,
-    /// How far to go back, such as 20m or 8h. The file may begin earlier, with a whole segment.
+    /// How far to go back, such as 20m or 8h. The file may begin earlier, because only whole
+    /// segments are copied.
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_duration)]
     since: Duration,
     /// Also gather from this agent. May be repeated.
@@ -93,7 +94,8 @@ async fn get(expect: &Expect, address: &str, path: &str) -> Result<Vec<u8>, Stri
 }
 
 impl Flags {
-    /// Also returns the names that the masters have in their recordings, by their addresses.
+    /// Returns the sources to gather from, and a map from each master's address to the name that it
+    /// has in its recordings.
     async fn sources(&self, masters: Option<Masters>) -> (Vec<Source>, BTreeMap<String, String>) {
         let mut names = BTreeMap::new();
         let mut addresses = BTreeSet::new();
@@ -174,7 +176,8 @@ impl Gathered {
         Ok(())
     }
 
-    /// Copies whole frames only, because the next segment must begin at the end of one.
+    /// Appends a segment to the file. Only complete frames are copied, because the next segment
+    /// must begin on a frame boundary.
     async fn copy(&mut self, source: &Source, segment: &Listed) -> Result<(), String> {
         let mut offset = 0;
         let mut pending = Vec::new();
@@ -248,7 +251,8 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
                 continue;
             };
             let problem = format!("{}: {why}", source.name());
-            // The directories were read first.
+            // An unreachable master is not a problem if its recording was already read from a
+            // `--directory`. Directories are read before masters.
             match master_names.get(&source.name()) {
                 Some(name) if gathered.has_node(name) => {
                     notes.push(format!(

@@ -1,4 +1,4 @@
-//! Reads the stable part of recordings, which every release can parse.
+//! Reads the part of recordings whose format is stable, so that every release can parse it.
 
 use crate::utc;
 use std::fs::File;
@@ -20,7 +20,7 @@ pub struct Segment {
     /// Where the frame after the header begins.
     offset: u64,
     pub has_state: bool,
-    /// All stretches of the segment, merged into one.
+    /// The contents of all the segment's `Stretch` frames, merged into one.
     pub all: Stretch,
     /// Why the segment ended; `None` if the process was killed, or was still running.
     pub end: Option<String>,
@@ -82,7 +82,8 @@ impl Incident {
                 "{path} has no recording: create one with `tepui sim gather`"
             ));
         }
-        // The sort is stable, and a node's segments are in their order even if its clock jumped.
+        // Do not sort a node's segments by time, because its clock may have jumped. They are
+        // already in order, and the sort is stable.
         incident.segments.sort_by_key(|one| {
             let Header { role, node, .. } = &one.header;
             (role != "master", role.clone(), node.len(), node.clone())
@@ -161,7 +162,8 @@ impl Incident {
                 all.gauges.extend(more.gauges);
                 self.thin_out();
             }
-            // The replay reads the steps. Other kinds of frames are for later releases.
+            // Skip other frames. Those with steps are read later, by the replay, and unknown kinds
+            // may come from later releases.
             _ => {}
         }
         true
@@ -187,7 +189,7 @@ impl Incident {
             .chunk_by(|a, b| a.header.node == b.header.node)
     }
 
-    /// The first and the last moment.
+    /// The first and the last timestamp in the recording.
     pub fn span(&self) -> (i64, i64) {
         let from = self.segments.iter().map(|one| one.header.at).min();
         let until = self.segments.iter().map(|one| one.all.until).max();

@@ -36,7 +36,7 @@ enum Command {
 #[must_use]
 pub fn describe(sim: clap::Command) -> clap::Command {
     let own = Arguments::command();
-    // They come after the subcommands for scenarios.
+    // List these subcommands after the subcommands for scenarios in the help.
     sim.subcommands(
         own.get_subcommands()
             .map(|one| one.clone().display_order(100)),
@@ -60,7 +60,8 @@ pub fn run(arguments: Vec<OsString>) -> ExitCode {
     })
 }
 
-/// Prints one line. Names in it come from frameworks, and must not control the terminal.
+/// Prints one line, without control characters: the names in it come from frameworks, and must not
+/// be able to control the terminal.
 fn say(line: &str) {
     tepui_render::say!("{}", tepui_commands::plain(line));
 }

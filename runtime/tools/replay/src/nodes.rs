@@ -43,7 +43,8 @@ impl Query {
 pub trait Replayed:
     Recorded<Input: DeserializeOwned + Clone + Debug, Effect: Debug> + Driven + DeserializeOwned
 {
-    /// Connects an unpacked state to the tape.
+    /// Prepares a deserialized state for the replay, by connecting it to the tape of recorded
+    /// results.
     fn prepare(&mut self) {}
 
     /// Whether the input is too frequent to list in the HTML report.

@@ -13,9 +13,10 @@ use tepui_services::{
 
 /// The most events and the most counts that are kept.
 const KEPT_MAX: usize = 200_000;
-/// The shortest interval between two counts of ready instances.
+/// The minimum interval between two samples of the number of ready instances.
 const COUNT_EVERY_MS: i64 = 200;
-/// A count visits every task, so it is rarer in a large cluster.
+/// Each sample visits every task, so the interval grows with the cluster: by one millisecond for
+/// this many tasks.
 const TASKS_PER_MS: usize = 10;
 
 /// The events and counts of a replay. Times are milliseconds since 1970.
@@ -24,7 +25,7 @@ pub struct Observed {
     pub happenings: Vec<(i64, Happening)>,
     /// A time, an app, and its number of ready instances from then on.
     pub serving: Vec<(i64, PathId, u64)>,
-    /// Whether something was left out, because there was too much.
+    /// Whether events or samples were dropped because there were too many.
     pub is_cut: bool,
     last_counts: BTreeMap<PathId, u64>,
     next_count: i64,
@@ -174,7 +175,7 @@ fn task_failed(task: &Task, message: String) -> Happening {
     }
 }
 
-/// For each app of a deployment, its last deployment that did not succeed.
+/// For each app in a deployment, the app's most recent deployment that did not succeed.
 fn failed_deployments(
     services: Option<&Services>,
     deployment: &Deployment,

@@ -125,7 +125,7 @@ fn of_apps(mut counts: Vec<(i64, PathId, u64)>, start: i64, unknown: &[Range<u64
     let mut apps: BTreeMap<PathId, Vec<(u64, u64)>> = BTreeMap::new();
     for (at, app, count) in counts {
         let points = apps.entry(app).or_default();
-        // Each segment begins with all counts.
+        // Skip unchanged counts: each segment begins by repeating the counts of all apps.
         if points.last().is_none_or(|(_, last)| *last != count) {
             points.push((since(start, at), count));
         }

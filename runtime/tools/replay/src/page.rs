@@ -7,12 +7,13 @@ use tepui_recorder::format::{FOLLOWS, LEADS, STOPPED};
 
 const SERIES_MAX: usize = 32;
 
-/// The time in a story that began at `from`.
+/// Converts the timestamp `at` to the time since `from`, the start of the timeline.
 pub fn since(from: i64, at: i64) -> u64 {
     (at.saturating_sub(from).max(0) as u64).saturating_mul(1_000_000)
 }
 
-/// `messages` are inputs that a replay has described: the node's name, the time and the text.
+/// Builds the timeline of an incident. `messages` are the inputs that a replay has described, each
+/// with the node's name, the time and the text.
 pub fn story(incident: &Incident, messages: Vec<(String, i64, String)>) -> Story {
     let (from, until) = incident.span();
     let mut story = Story {
@@ -96,7 +97,8 @@ impl Lane<'_> {
             .for_each(|(at, text)| self.event(*at, text));
         let mut active = None;
         for (place, (at, name, value)) in all.gauges.iter().enumerate() {
-            // The first value is that of the state, but was recorded with the first step.
+            // Use the segment's start time for the first value. It describes the initial state, but
+            // was recorded only with the first step.
             let at = if place == 0 { &segment.header.at } else { at };
             let state = match name.as_str() {
                 LEADS => State::Leads,
@@ -149,7 +151,8 @@ impl Lane<'_> {
         let [from, until] = [began, ended.max(began)].map(|at| since(self.from, at));
         let last = self.story.bands.last_mut();
         let is_same = |last: &&mut Band| last.state == state && last.nodes == [self.node];
-        // A state that lasts into the next segment is one band.
+        // If the node's state continues from the previous segment, extend that band instead of
+        // starting a new one.
         match last.filter(is_same).filter(|last| last.until == from) {
             Some(last) => last.until = until,
             None => self.story.bands.push(Band {

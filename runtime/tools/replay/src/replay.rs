@@ -121,7 +121,7 @@ struct Total {
     /// The differences and reproduced panics. The flag is true for a difference; the string is the
     /// node.
     findings: Vec<(bool, String, Finding)>,
-    /// Builds whose segments this one cannot replay.
+    /// The builds that wrote segments which this build cannot replay.
     builds: Vec<String>,
     messages: Vec<(String, i64, String)>,
     observed: Observed,
@@ -291,13 +291,15 @@ fn decide_all(incident: &Incident, order: Order<'_>) -> (Total, Vec<String>) {
     (total, lines)
 }
 
-/// Replays only the segment of one node in which the moment lies.
+/// Describes one node's state at the time `at`. Only the segment that contains this time is
+/// replayed.
 fn state_at(at: i64, segments: &[&Segment], order: Order<'_>, total: &mut Total) -> Vec<String> {
     let Some(first) = segments.first() else {
         return Vec::new();
     };
     let node = &first.header.node;
-    // A state has no timestamp of its own, so a segment without inputs cannot be queried.
+    // Skip segments without inputs. A recorded state gets its time from an input, so such a segment
+    // cannot be queried.
     let has_begun = |one: &&&Segment| one.header.at <= at && one.all.inputs > 0;
     let Some(segment) = segments.iter().rfind(has_begun) else {
         return vec![format!(

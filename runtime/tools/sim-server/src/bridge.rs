@@ -21,12 +21,13 @@ use tepui_sim::time::SimTime;
 use tepui_sim::units::show_duration;
 use tepui_sim::world::{Death, World};
 
-/// The time between two exchanges: on the wall clock, and at most in simulated time.
+/// The wall-clock interval between two exchanges of messages with the scheduler. `SLICE_MAX` is the
+/// maximum simulated time between them.
 const SLICE: Duration = Duration::from_millis(2);
 const SLICE_MAX: Duration = Duration::from_millis(20);
 
-/// A simulation that lags by more than this does not catch up. Otherwise the scheduler would get
-/// less time than `--speed` specifies.
+/// If the simulation falls behind the wall clock by more than this, it does not try to catch up.
+/// Catching up would give the scheduler less real time to respond than `--speed` promises.
 const LAG_MAX: Duration = Duration::from_millis(5);
 
 /// How often signals and the scheduler's process are checked while simulated time stands still.
@@ -39,7 +40,7 @@ const EXIT_INTERRUPTED: u8 = 130;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// The first leader is elected, at full speed.
+    /// The simulation runs at full speed until the first leader is elected.
     Electing,
     /// Simulated time stands still until the first subscription.
     Listening,
@@ -57,14 +58,14 @@ pub(crate) struct Bridge {
     node: NodeIndex,
     links: Links,
     phase: Phase,
-    /// The incarnation of the node that the process and the links belong to. `None` while the node
-    /// is down.
+    /// The incarnation of the scheduler's simulated node to which the current process and links
+    /// belong. `None` while the node is down.
     life: Option<u32>,
     restart_at: Option<SimTime>,
     /// When the next exchange is due.
     due: Instant,
-    /// The number of task starts and of running processes when the scheduler's tasks were last
-    /// counted.
+    /// The simulator's totals of task starts and running processes at the last count of the
+    /// scheduler's tasks. The count is repeated only when they change.
     counted: Option<(u64, usize)>,
     lines_shown: usize,
 }
@@ -90,7 +91,7 @@ impl Bridge {
             pacing,
             demands,
             interrupted,
-            // `join` sets the node.
+            // A placeholder: `join` sets the real index.
             node: NodeIndex(0),
             links: Links::new(NodeIndex(0)),
             phase: Phase::Electing,
@@ -109,8 +110,8 @@ impl Bridge {
         std::process::exit(code.into())
     }
 
-    /// Applies the scenario's faults on the node to the real process, and the process's exit to the
-    /// node.
+    /// Keeps the real process and its simulated node in sync. The scenario's faults on the node are
+    /// applied to the process, and an exit of the process is applied to the node.
     fn follow_node(&mut self, world: &mut World) {
         if let Some(status) = self.program.as_mut().and_then(Program::exit_status) {
             if self.phase == Phase::Listening {
@@ -165,7 +166,7 @@ impl Bridge {
     fn count_tasks(&mut self, world: &mut World) {
         let observer = &world.observer;
         let all = (observer.tallies.task_starts, observer.tasks.running());
-        // Counting walks all tasks of the run.
+        // Skip the count if the totals have not changed, because it visits all tasks of the run.
         if self.counted.replace(all) == Some(all) {
             return;
         }
@@ -203,7 +204,8 @@ impl Bridge {
                     (self.phase, has_called) = (Phase::Running, true);
                 }
                 Event::Input(Input::Disconnected { peer }) => self.links.on_closed(world, peer),
-                // Without a leader, the function is dropped, and its handler returns 503.
+                // Without a leader, `read` is dropped without being called, and the HTTP handler
+                // that sent it returns 503.
                 Event::Inspect(read) => _ = leader(world).map(read),
                 other => unreachable!("the handlers of an insecure cluster send no such {other:?}"),
             }
@@ -229,7 +231,8 @@ impl Bridge {
                 world.observer.note(world.now, self.node, &text);
                 return self.links.stop_awaiting();
             };
-            // A call needs simulated time to reach its master.
+            // Stop waiting once the scheduler has sent a call, because simulated time must pass for
+            // the call to reach its master.
             if self.receive(world, Instant::now() + left.min(LOOK_EVERY)) {
                 return;
             }

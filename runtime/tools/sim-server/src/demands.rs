@@ -31,7 +31,7 @@ const OF_NETWORKS: [&str; 13] = [
     "strand",
 ];
 
-/// Random faults that draw a framework unless they have `of`.
+/// Random faults that pick a framework at random, unless their key `of` names one.
 const OF_FRAMEWORKS: [&str; 4] = ["crash_scheduler", "forget", "scale", "teardown"];
 
 /// Removes the entry `outside` from the workload and returns it. If there is none, returns an entry

@@ -1,9 +1,10 @@
 //! `tepui sim serve`: answers the scheduler API on a real port, from a simulated cluster. The guide
 //! is `sim/docs/serve.md`.
 //!
-//! The real master's handlers serve the `port`. What they would pass to a master's state machine
-//! travels over simulated connections instead (`links`), from a node that stands for the scheduler.
-//! The `bridge` exchanges both at the pace of the wall clock.
+//! The module `port` runs the real master's HTTP handlers. The calls that they would pass to a
+//! master's state machine are instead sent over simulated connections (`links`), from a simulated
+//! node that represents the scheduler. `bridge` passes messages between the port and the
+//! simulation, at the pace of the wall clock.
 
 mod bridge;
 mod demands;
@@ -74,7 +75,7 @@ struct Pacing {
     command: Vec<String>,
 }
 
-/// The flags as a shell reads them, each with a space before it.
+/// Formats the flags as command-line arguments, each preceded by a space.
 impl fmt::Display for Pacing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let timeout = show_duration(self.timeout);

@@ -15,12 +15,13 @@ const LINKS_MAX: usize = 8;
 /// The most calls of one subscription that wait for their answers.
 const CALLS_MAX: usize = 64;
 
-/// The address of a simulated master is of no use to the scheduler, so it is never redirected.
+/// The rejection to send when a master is not the leader. It names no leader to redirect to,
+/// because the scheduler cannot reach a simulated master's address.
 const NO_LEADER: Reject = Reject::NotLeading { leader: None };
 
 #[derive(Debug, Default)]
 struct Link {
-    /// The subscription, until the connection is established.
+    /// The `SUBSCRIBE` call, which is held here until the simulated connection is established.
     first: Option<ToMaster>,
     /// `None` before the subscription is accepted, and after a teardown.
     framework: Option<FrameworkId>,
@@ -41,11 +42,13 @@ pub(crate) struct Links {
     open: BTreeMap<u64, Link>,
     /// The tasks for which the scheduler has received a final state.
     ended: BTreeSet<TaskId>,
-    /// The last state that the scheduler has received for each task, if that state is a transition.
+    /// The last state that the scheduler has received for each task, if that is a transitional
+    /// state such as `TASK_KILLING`.
     changing: BTreeMap<(FrameworkId, TaskId), TaskState>,
     /// Whether the simulator has stopped waiting for the scheduler to subscribe.
     is_absent: bool,
-    /// Every id that the scheduler has had. It gets a new one if it forgets its old one.
+    /// Every framework ID that the scheduler has had. It gets a new ID if it subscribes without its
+    /// previous one.
     pub frameworks: BTreeSet<FrameworkId>,
     /// Whether the scheduler has torn down its latest framework.
     pub is_torn_down: bool,
@@ -83,8 +86,9 @@ impl Links {
         self.open.values().flat_map(|link| &link.framework)
     }
 
-    /// A task that the scheduler still considers to be in a transitional state. The simulator's own
-    /// comparison ignores these states, because Tepui's driver always acknowledges and reconciles.
+    /// Finds a task whose last state at the scheduler is transitional, and no longer true. The
+    /// simulator's own checker ignores such states, because Tepui's driver always acknowledges and
+    /// reconciles, but an external scheduler may not.
     pub(crate) fn outdated(&self, world: &World) -> Option<(&TaskId, TaskState)> {
         let framework = self.subscribed().next()?;
         let running: BTreeSet<_> = world.observer.tasks.running_of(framework).collect();
@@ -182,7 +186,8 @@ impl Links {
         world.dial(self.node, Peer::Outbound(number), &address);
     }
 
-    /// The observer stores one framework for each node, but each link may have another.
+    /// Tells the simulator's observer which framework this link belongs to. The observer stores
+    /// only one framework per node, but each link of the scheduler's node may have a different one.
     fn name_framework(&self, world: &mut World, number: u64) {
         if let Some(framework) = &self.open[&number].framework {
             let frameworks = &mut world.observer.frameworks;
@@ -198,7 +203,8 @@ impl Links {
         world.send_stream(self.node, peer, Payload::SchedulerToMaster(call));
     }
 
-    /// Passes on what has arrived at the scheduler's node.
+    /// Forwards the messages that have arrived at the scheduler's simulated node to the real
+    /// scheduler.
     pub(crate) fn deliver(&mut self, world: &mut World, port: &Port) {
         let Some(SimNode::Outside(inbox)) = &mut world.nodes[self.node.slot()].machine else {
             return;
@@ -225,7 +231,8 @@ impl Links {
         let Some(link) = self.open.remove(&number) else {
             return;
         };
-        // The end of an older subscription must not break a newer one.
+        // Close all real connections only if no other subscription is open. The failure of an older
+        // subscription must not break a newer one.
         if link.framework.is_some() && !link.is_ending && self.open.is_empty() {
             return port.break_connections();
         }
@@ -257,7 +264,8 @@ impl Links {
                     Ok(()) => {}
                 }
                 if link.teardown == Some(*id) && result.is_ok() {
-                    // The scheduler receives no more updates, so its view is not compared.
+                    // The scheduler receives no more updates, so stop comparing its view of the
+                    // tasks with the cluster's.
                     world.observer.frameworks.remove(&self.node);
                     (link.framework, self.is_torn_down) = (None, true);
                 }
@@ -291,8 +299,9 @@ impl Links {
         port.streams.send(Peer::Inbound(number), message);
     }
 
-    /// Whether the checkers must see a message. Unlike Tepui's driver, a scheduler may reconcile a
-    /// task whose terminal state it has received. A master may then report the task as unknown.
+    /// Whether a message should be passed to the simulator's checkers. Unlike Tepui's driver, an
+    /// external scheduler may reconcile a task whose terminal state it has already received. The
+    /// master may then report the task as unknown, which must not count as a violation.
     fn is_news(&mut self, message: &ToScheduler) -> bool {
         let ToScheduler::Event(Event::Update { status }) = message else {
             return true;

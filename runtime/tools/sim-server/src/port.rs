@@ -34,7 +34,8 @@ const CONNECTIONS_MAX: usize = 256;
 const HEAD_BYTES_MAX: usize = 64 << 10;
 const BODY_BYTES_MAX: usize = 4 << 20;
 
-/// The memory for all bodies that are being read, and that for the unread events of one stream.
+/// The memory limit for all request bodies that are being read, and also for the unread events of
+/// each stream.
 const BUFFER_BYTES_MAX: usize = 64 << 20;
 
 /// The most requests that one [`Port::receive`] returns.
@@ -119,7 +120,8 @@ impl Port {
             }
         });
         let unknown = async || (axum::http::StatusCode::NOT_FOUND, ONLY_HTTP);
-        // Client libraries choose their capabilities by the version.
+        // Serve `/version` too, because client libraries choose their capabilities by the master's
+        // version.
         let (api, _) = api.into_parts();
         let router = api.layer(admit).route("/version", get(version::answer));
         Served {
@@ -133,7 +135,8 @@ impl Port {
     /// Tells the handlers whether a master is available: the leader, or a previous leader that
     /// still has an open stream.
     pub(crate) fn show(&self, leader: Option<&MasterNode>, has_stream: bool) {
-        // The view must not change later: the handlers would redirect to simulated addresses.
+        // Publish this view only once. If it later showed another leader, the handlers would
+        // redirect to simulated addresses.
         if let Some(leader) = leader
             && self.leader.view() != LeaderView::ThisMaster
         {
@@ -152,9 +155,11 @@ impl Port {
     pub(crate) fn receive(&mut self, until: Instant) -> Vec<Event<MasterNode>> {
         let mut batch = Vec::new();
         self.runtime.block_on(async {
-            // Sockets must be served even if the simulation is behind the wall clock.
+            // Yield once, so that sockets are served even if the deadline has already passed
+            // because the simulation lags.
             tokio::task::yield_now().await;
-            // A timer that has expired would still wait for its next millisecond.
+            // Skip the wait if the deadline has passed and nothing is queued. Even an expired timer
+            // would sleep until its next millisecond tick.
             if until > Instant::now() || !self.requests.is_empty() {
                 let receiving = self.requests.recv_many(&mut batch, BATCH_MAX);
                 let _ = tokio::time::timeout_at(until.into(), receiving).await;

@@ -37,7 +37,8 @@ impl Program {
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
-            // Signals for the simulator's group, or for the scheduler's, must not reach it.
+            // Give the guard its own process group, so that signals to the simulator's group or to
+            // the scheduler's group do not reach it.
             .process_group(0)
             .spawn();
         Ok(Program {

@@ -9,7 +9,7 @@ fn scenario(workload: &str, rest: &str) -> String {
     format!("{CLUSTER}\nworkload: [{workload}]\n{rest}")
 }
 
-/// The values of the gauge of `/a`, with their times in whole seconds.
+/// The number of ready instances of `/a` over time, as pairs of whole seconds and count.
 fn serving(outcome: &Outcome) -> Vec<(u64, u64)> {
     let points = outcome.gauges["serving /a"].points.iter();
     points

@@ -4,7 +4,7 @@ use crate::{failures, passes, plan, run};
 use tepui_sim::run::Outcome;
 use tepui_sim::scenario::parse;
 
-/// Both instances of `/a` are on the first two of four agents.
+/// Builds a scenario with four agents, in which the two instances of `/a` run on the first two.
 fn scenario(app: &str, operator: &str, rest: &str) -> String {
     format!(
         "cluster: {{ agents: 4 }}

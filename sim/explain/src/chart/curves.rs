@@ -101,7 +101,8 @@ impl Chart<'_> {
         self.path(&path, INK, "stroke-width=\"1.8\"");
         self.label(y(most), MUTED, &most.to_string());
         self.label(bottom, MUTED, "0");
-        // The lowest point after the first peak is what a reader looks for.
+        // Label the lowest point that follows a drop, because that is the value that a reader looks
+        // for.
         let falls = points.windows(2).filter(|pair| pair[1].1 < pair[0].1);
         if let Some((at, low)) = falls.map(|pair| pair[1]).min_by_key(|point| point.1) {
             let y = if y(low) + 14.0 < bottom {

@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use tepui_render::{escape, plain};
 
-/// The colours of leaders. They differ from those of faults, also for colour-blind readers.
+/// The colours of leaders. They are distinguishable from the colours of faults, even for
+/// colour-blind readers.
 const LEADERS: [&str; 6] = [
     "#2f7ed8", "#1a9e77", "#8e6bd0", "#17a2b8", "#7f9a1f", "#c86bb0",
 ];
@@ -68,7 +69,7 @@ macro_rules! draw {
 }
 
 impl View<'_> {
-    /// The picture. `class` is `broad` or `narrow`.
+    /// Renders the chart as SVG. `class` is `broad` for wide screens, or `narrow`.
     pub(crate) fn svg(&self, class: &str) -> String {
         let (width, left) = if class == "narrow" {
             (370, 86)
@@ -129,7 +130,8 @@ impl Chart<'_> {
         draw!(self, "<text {place} fill=\"{fill}\">{text}</text>");
     }
 
-    /// Writes the name of a lane. A long name loses its middle, because names differ at the end.
+    /// Writes the name of a lane. A long name is shortened in the middle, because names usually
+    /// differ at the end.
     fn label(&mut self, y: f64, fill: &str, name: &str) {
         let room = ((self.left - 11.0) / LETTER) as usize;
         let mut letters: Vec<char> = name.chars().collect();
@@ -156,8 +158,8 @@ impl Chart<'_> {
         );
     }
 
-    /// Draws a node's state as a box. Faults leave a border, so that the leader's colour stays
-    /// visible.
+    /// Draws a node's state as a box. The box of a fault is lower than the lane, so that the
+    /// leader's colour stays visible around it.
     fn state(&mut self, state: State, leader: usize, area: [f64; 4], title: &str) {
         let colour = LEADERS[leader % LEADERS.len()];
         let (fill, share) = match state {
@@ -196,7 +198,8 @@ impl Chart<'_> {
         self.y += LANE;
     }
 
-    /// A row with a mark for each fault and request. Marks on the same pixel share their text.
+    /// Draws a row with a mark for each fault and request. Marks that fall on the same pixel are
+    /// merged, and their descriptions are combined.
     fn actions(&mut self) {
         let story = self.view.story;
         let mut marks: BTreeMap<u32, Vec<String>> = BTreeMap::new();
@@ -286,7 +289,8 @@ impl Chart<'_> {
         let is_shown = |band: &&Band| band.from <= self.until && band.until >= self.from;
         let mut bands: Vec<&Band> = story.bands.iter().filter(is_shown).collect();
         bands.sort_by_key(|band| band.state);
-        // A cut in both directions is two bands, and very thin lanes share a row of pixels.
+        // Avoid drawing the same box twice: a two-way partition consists of two bands, and very
+        // thin lanes can fall on the same row of pixels.
         let mut drawn = BTreeSet::new();
         for band in bands {
             let x = self.x(band.from);
@@ -359,7 +363,7 @@ impl Chart<'_> {
             let line = format!("M{}", String::from_iter(points));
             self.path(&line, INK, "stroke-dasharray=\"3 2\"");
         }
-        // Later links are drawn first, so that the smallest number at a place is on top.
+        // Draw later links first, so that the smallest number is on top where numbers overlap.
         for (number, x, y) in places.into_iter().rev() {
             let style = "r=\"8.5\" fill=\"#222\" stroke=\"#fff\"";
             draw!(self, "<circle cx=\"{x:.1}\" cy=\"{y:.1}\" {style}/>");

@@ -23,7 +23,8 @@ const COUNTS: [&str; 11] = [
 ];
 /// Times that are made shorter.
 const TIMES: [&str; 4] = ["at", "after", "for", "until"];
-/// Values below these keys are removed, but never changed: that would test something else.
+/// Values below these keys may be removed, but are never changed, because the scenario would then
+/// test something else.
 const FIXED: [&str; 8] = [
     "expect",
     "master",
@@ -106,7 +107,8 @@ pub(super) fn smaller(scenario: &Value, place: &str) -> Vec<Option<Value>> {
         && COUNTS.contains(&key)
         && let Some(count) = value.as_u64()
     {
-        // A lost disk is recovered from the majority of the other masters.
+        // If the scenario loses disks, keep all masters, because a lost disk is recovered from a
+        // majority of the other masters.
         let least = match key {
             "masters" if losses > 0 => count,
             // Without any agent, simulated users would report a failure even if there were no bug.
@@ -121,8 +123,8 @@ pub(super) fn smaller(scenario: &Value, place: &str) -> Vec<Option<Value>> {
         let is_default = |new| new == 0 && key == "spare_masters";
         return Vec::from_iter(counts.map(|new| (!is_default(new)).then(|| json!(new))));
     }
-    // These keys must stay: less time to converge would make any cluster fail, and the default of
-    // `after` may be later.
+    // These keys must not be removed. Their defaults may allow less time to converge, which would
+    // make any cluster fail, and the default of `after` may be later than its current value.
     let stays = [
         "/liveness",
         "/liveness/within",
@@ -163,10 +165,11 @@ pub(super) fn smaller(scenario: &Value, place: &str) -> Vec<Option<Value>> {
 }
 
 /// The minimum instance count for the app or the `scale` step at `place`, which currently has
-/// `count`.
+/// `count` instances.
 ///
-/// With fewer instances than `serving` requires, every run fails. With exactly as many, the loss of
-/// any instance fails the run, which hides why the original lost more than its spare instances.
+/// With fewer instances than the `serving` assertion requires, every run fails. With exactly as
+/// many, the loss of any one instance fails the run. That would hide the original problem, which is
+/// why the app lost more instances than it had to spare.
 fn fewest_instances(scenario: &Value, place: &str, count: u64) -> u64 {
     let entry = scenario.pointer(place).unwrap_or(&Value::Null);
     let Some(id) = entry["id"].as_str().or(entry["app"].as_str()) else {
@@ -212,8 +215,8 @@ fn disk_losses(scenario: &Value) -> usize {
     steps.count() + usize::from(damages(&scenario["random"]))
 }
 
-/// Variations of the scenario in which the pause before one step is shorter, and all later steps
-/// move up.
+/// Returns variations of the scenario. In each, the pause before one step is shortened, and all
+/// later steps happen earlier by the same amount.
 pub(super) fn shorter_pauses(scenario: &Value) -> Vec<Value> {
     // Moving two disk losses closer together could break even a correct cluster.
     if disk_losses(scenario) >= 2 {
@@ -314,7 +317,7 @@ pub(super) fn inline_files(scenario: &mut Value, directory: &Path) -> Result<(),
     result
 }
 
-/// Moves the settings of the variants with these names to where they apply, and drops the others.
+/// Merges the settings of the `active` variants into the scenario, and removes all other variants.
 pub(super) fn inline_variants(scenario: &Value, active: &[String]) -> Value {
     fn merge(into: &mut Value, from: &Value) {
         if into.is_object()

@@ -1,7 +1,8 @@
-//! Turns a failing run into the smallest scenario that fails for the same cause.
+//! Shrinks a failing run to the smallest scenario that fails for the same cause.
 //!
-//! One change at a time is tried, and kept if the failure stays. Any change shifts the timing of a
-//! run, so later rounds try each change with more seeds.
+//! The shrinker tries one change at a time, and keeps it if the run still fails. Any change shifts
+//! the timing of a run and can hide the failure for one seed, so later rounds try each change with
+//! more seeds.
 
 mod edits;
 mod yaml;
@@ -11,7 +12,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// How many seeds the rounds try for each change.
+/// For each round, how many seeds are tried per change.
 const SEEDS: [u64; 3] = [1, 4, 16];
 /// How many seeds are tried when random faults are replaced by steps.
 const SEEDS_FOR_STEPS: u64 = 48;
@@ -41,7 +42,7 @@ pub struct Shrunk {
 /// Why a run failed.
 #[derive(Clone, Debug)]
 pub struct Cause {
-    /// Equal for runs that fail for the same cause.
+    /// A key that is equal for runs that fail for the same cause.
     pub key: String,
     /// The failure message.
     pub text: String,
@@ -74,7 +75,7 @@ pub enum ShrinkError {
     /// The scenario passes with this seed.
     #[error("seed {0} passes: find one that fails with `run --seeds 1..1000`")]
     SeedPasses(u64),
-    /// The scenario fails differently after it was parsed and written again.
+    /// The scenario fails differently after it has been parsed and serialised again.
     #[error(
         "the run changes when the scenario is rewritten: put quotes around strings that look like \
          numbers or `no`"
@@ -109,7 +110,8 @@ struct Shrinker<'a> {
     best: Value,
     seed: u64,
     cause: Cause,
-    /// Whether a candidate must pass without its faults, as the original scenario does.
+    /// Whether the original scenario passes when its faults are removed. If so, every candidate
+    /// must pass without its faults too.
     needs_faults: bool,
     seeds: u64,
     /// How many seeds each rejected scenario was tried with.
@@ -292,8 +294,9 @@ impl Shrinker<'_> {
             let Some(cause) = cause.filter(|cause| cause.key == self.cause.key) else {
                 continue;
             };
-            // Removing a key may cause more work, if its default is larger. The control run without
-            // faults keeps the cluster from shrinking until its workload no longer fits.
+            // Reject a candidate with far more events: removing a key can enlarge the run, if the
+            // key's default is larger. Also reject a candidate that fails without its faults,
+            // because its cluster has become too small for its workload.
             let is_larger = cause.events > 2 * self.cause.events + 10_000;
             if is_larger || self.needs_faults && !self.passes_calmly(&new, seed) {
                 self.rejected.insert(text, u64::MAX);

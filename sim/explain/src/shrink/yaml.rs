@@ -1,10 +1,10 @@
-//! Writes a scenario as tidy YAML: one line for each value that fits into one.
+//! Writes a scenario as compact YAML. Each value that fits on one line is written on one line.
 
 use serde_json::Value;
 
 const WIDTH: usize = 100;
 
-/// These keys come first, in this order. The others follow by name.
+/// These keys come first, in this order. The other keys follow in alphabetical order.
 const FIRST: [&str; 21] = [
     "seed",
     "cluster",

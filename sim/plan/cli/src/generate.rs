@@ -38,8 +38,8 @@ const MACHINES: [Kind<MachineKind>; 4] = [
     },
 ];
 
-/// The number of GPUs of a task, and the values to draw from: thousandths of each GPU, cpus, and
-/// GiB of memory.
+/// A kind of task: its number of GPUs, followed by three lists to draw from: the share of each GPU
+/// in thousandths, the cpus, and the GiB of memory.
 type TaskKind = (usize, &'static [i64], &'static [i64], &'static [i64]);
 
 const TASKS: [Kind<TaskKind>; 6] = [

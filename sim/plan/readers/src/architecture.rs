@@ -1,4 +1,4 @@
-//! The architectures of processors, in the words of Kubernetes and Nomad.
+//! CPU architectures, as Kubernetes and Nomad name them.
 
 /// The attribute with the architecture of a node, and of a type in a cloud's price list.
 pub const ARCHITECTURE: &str = "kubernetes.io/arch";

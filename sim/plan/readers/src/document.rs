@@ -1,4 +1,4 @@
-//! A file that was read once, so that it may be a pipe.
+//! An input file in memory. Each input is read only once, so that it can also be a pipe.
 
 use crate::xlsx;
 use serde::Deserialize;
@@ -8,10 +8,11 @@ use std::path::Path;
 use tepui_plan::PlanError;
 use tepui_plan::input::files::{ListText, PAGE_BYTES_MAX, TEXT_BYTES_MAX, decode, read_bytes};
 
-/// How much of a document decides which tool printed it.
+/// How many bytes at the start of a document are examined to detect which tool printed it.
 const HEAD_BYTES: usize = 64 << 10;
 
-/// Smaller files are kept as they are.
+/// JSON files of at least this size lose their indentation while they are read, to save memory.
+/// Smaller files are kept unchanged.
 const UNINDENTED_FROM_BYTES: u64 = 64 << 20;
 
 /// The text of an input.
@@ -26,7 +27,8 @@ pub struct Document {
 
 /// The limit for a file, so that a list that is too large is refused before it is read.
 fn limit(path: &Path) -> u64 {
-    // The beginning of a pipe cannot be read twice.
+    // Peek at the content only for regular files that exceed the limit for lists. A pipe cannot be
+    // peeked at, because its beginning cannot be read twice.
     if !path
         .metadata()
         .is_ok_and(|file| file.is_file() && file.len() > TEXT_BYTES_MAX)
@@ -41,8 +43,8 @@ fn limit(path: &Path) -> u64 {
     }
 }
 
-/// Reads a file or a pipe. JSON loses its indentation, which is two thirds of what kubectl prints.
-/// It keeps its lines, for messages.
+/// Reads a file or a pipe. If it is JSON, the indentation is removed, because that makes up two
+/// thirds of kubectl's output. Line breaks are kept, so that errors can name the right line.
 fn read_unindented(path: &Path) -> Result<Vec<u8>, PlanError> {
     let most = limit(path);
     let is_worth_it = |length| (UNINDENTED_FROM_BYTES..=most).contains(&length);
@@ -66,7 +68,8 @@ fn read_unindented(path: &Path) -> Result<Vec<u8>, PlanError> {
 }
 
 fn unindent(reader: &mut impl BufRead) -> io::Result<Vec<u8>> {
-    // UTF-16 has a zero in the second byte. No string in JSON contains a line break.
+    // Requiring a line break after `{` rules out UTF-16, whose second byte would be zero. Removing
+    // the spaces after a line break is safe, because JSON strings contain no raw line breaks.
     let is_json = matches!(reader.fill_buf()?, [b'{', b'\n' | b'\r', ..]);
     let mut bytes = Vec::new();
     let mut is_in_indentation = false;
@@ -95,8 +98,8 @@ fn unindent(reader: &mut impl BufRead) -> io::Result<Vec<u8>> {
 }
 
 impl Document {
-    /// Reads a file: JSON of at most 4 GiB, or else 512 MiB. `-` is standard input, and
-    /// `hosts.xlsx#Name` a sheet of a workbook.
+    /// Reads a file of at most 4 GiB if it is JSON, and of at most 512 MiB otherwise. `-` means
+    /// standard input, and `hosts.xlsx#Name` means the sheet `Name` of a workbook.
     ///
     /// # Errors
     /// If the file cannot be read, is too large, or is not text.

@@ -1,5 +1,5 @@
-//! Keeps machines and tasks within the planner's limit of GPUs. With time slicing or MIG, a machine
-//! reports each slice as a GPU, and so has more.
+//! Keeps machines and tasks within the planner's limit on GPUs per machine. A machine can exceed
+//! that limit with time slicing or MIG, because it then reports each slice as a GPU.
 
 use tepui_core::placement::{GPUS_MAX, Models, Shape};
 use tepui_plan::cluster::Task;

@@ -9,10 +9,10 @@ use tepui_plan::cluster::{Machine, ModelNames, Snapshot, Task, some_of};
 use tepui_plan::input::files::{check_count, on_machines};
 use tepui_plan::input::{Given, texts};
 
-/// A cluster while it is read.
+/// A cluster that is being assembled from the inputs.
 #[derive(Debug, Default)]
 pub(crate) struct Inventory {
-    /// The machines may be in any order.
+    /// The cluster so far. Its machines are not sorted by name yet.
     pub(crate) given: Given,
     /// The names of GPU models. If there are any, they replace those in `given`.
     pub(crate) models: ModelNames,
@@ -35,7 +35,8 @@ impl Inventory {
         }
     }
 
-    /// The model of a machine's GPUs. A machine has only one, so several count as none.
+    /// The GPU model of a machine, given the model name of each of its GPUs. The planner supports
+    /// only one model per machine, so a machine with mixed models gets no model.
     pub(crate) fn model(&mut self, host: &str, names: &[String]) -> Result<Models, String> {
         match names {
             [] => {}
@@ -81,7 +82,8 @@ impl Inventory {
         self.given.warnings.push(text.to_owned());
     }
 
-    /// Makes the tasks of each machine fit into the GPUs that count.
+    /// Reduces the GPU requests of running tasks, so that the tasks of each machine together stay
+    /// within `GPUS_MAX`.
     fn limit_gpus(&mut self) {
         let mut left = BTreeMap::new();
         for (task, host, _) in self.bound.iter_mut().filter(|one| one.0.shape.gpus > 0) {
@@ -187,18 +189,20 @@ fn sort_machines(snapshot: &mut Snapshot) -> Result<(), PlanError> {
     Ok(())
 }
 
-/// The index of each machine by its name, its host name, and that without its domain.
+/// Maps names to machine indices. Each machine is listed under its name, its host name, and its
+/// host name without the domain.
 fn places(machines: &[Machine]) -> BTreeMap<&str, usize> {
     let all = || machines.iter().zip(0..);
     let short = all().filter_map(|(one, place)| Some((one.host().split_once('.')?.0, place)));
     let hosts = all().map(|(one, place)| (one.host(), place));
     let names = all().map(|(one, place)| (one.name.as_str(), place));
-    // Of equal keys, the last one counts.
+    // If keys collide, the last entry wins: a name beats a host name, which beats a shortened host
+    // name.
     short.chain(hosts).chain(names).collect()
 }
 
-/// Enlarges each machine to at least the requests of its tasks, since they do run there. Returns a
-/// note if the difference is more than rounding explains.
+/// Raises each machine's capacity to at least the sum of its tasks' requests, since these tasks
+/// evidently run there. Returns a note if an increase is larger than rounding can explain.
 fn enlarge(machines: &mut [Machine], tasks: &[(&Task, usize)]) -> Option<String> {
     let mut asked = vec![(Amounts::default(), 0); machines.len()];
     for (task, machine) in tasks {
@@ -215,7 +219,8 @@ fn enlarge(machines: &mut [Machine], tasks: &[(&Task, usize)]) -> Option<String>
         has.ports = has.ports.max(asked[Dimension::Ports]);
         let gpus = (asked[Dimension::Gpu] as usize).div_ceil(WHOLE_GPU_MILLI as usize);
         has.gpus = has.gpus.max(gpus.min(GPUS_MAX));
-        // Each task is rounded up to whole MiB.
+        // Each task's memory and disk were rounded up to whole MiB, so tolerate an excess of 1 MiB
+        // per task.
         let rounding = |resource| match resource {
             Dimension::Memory | Dimension::Disk => tasks,
             _ => 0,

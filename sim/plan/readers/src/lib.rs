@@ -1,8 +1,9 @@
 //! Reads other tools' output for the planner.
 //!
 //! Each file is read once, as a [`Document`], and is offered to each reader. A reader recognises
-//! its tool's output by the contents, and adds machines and tasks to one inventory. What no reader
-//! recognises is what its flag says: a list, a cluster in YAML, or a page of a master.
+//! its tool's output by the contents, and adds machines and tasks to a shared inventory. A file
+//! that no reader recognises is interpreted according to the flag that names it: as a CSV list, a
+//! cluster in YAML, or a saved response of a master.
 
 mod architecture;
 mod directory;
@@ -32,7 +33,8 @@ use tepui_plan::PlanError;
 use tepui_plan::cluster::Snapshot;
 use tepui_plan::input::{self, Ask, Given, Mapping, Pages, Platform};
 
-/// Whether a document is the output of a tool, and how all such documents are read.
+/// A reader for one tool's output, as two functions: the first recognises a document, and the
+/// second reads all recognised documents.
 type Reader = (
     fn(&Document) -> bool,
     fn(&[Document], &mut Inventory) -> Result<(), PlanError>,
@@ -61,12 +63,13 @@ pub struct Inputs<'a> {
     pub master: Option<(&'a str, Ask<'a>)>,
     /// How lists are read.
     pub mapping: &'a Mapping,
-    /// Whether the user has described the columns. Then every table is a list, whatever it looks
-    /// like.
+    /// Whether the user has described the columns with flags. If so, every table is read as a plain
+    /// list, even if it looks like another tool's output.
     pub has_mapping: bool,
     /// Whether the answer depends on which tasks run, and not only on what is free.
     pub needs_tasks: bool,
-    /// Whether an input without machines is refused. If not, all its tasks arrive.
+    /// Whether an input without machines is an error. If it is accepted, all its tasks count as
+    /// arrivals.
     pub needs_machines: bool,
     /// Parses a cluster in the planner's own YAML.
     pub yaml: &'a dyn Fn(&Document) -> Result<Given, PlanError>,
@@ -172,7 +175,8 @@ fn documents(paths: &[PathBuf]) -> Result<Vec<Document>, PlanError> {
     Ok(documents)
 }
 
-/// Refuses JSON that no reader has recognised, because a list's error would only name columns.
+/// Rejects a JSON document that no reader has recognised. Otherwise it would be parsed as a CSV
+/// list, with a confusing error about missing columns.
 fn unless_json(document: Document) -> Result<Document, PlanError> {
     let text = "this JSON is not output of a master, kubectl, Nomad or Marathon with machines or \
              tasks. Save a list of your own as CSV";
@@ -207,7 +211,8 @@ fn with_foreign(
     inventory.finish()
 }
 
-/// Reads lists. Without `nodes`, the tasks are those of the machines in `start`.
+/// Adds the CSV lists of machines and tasks to `start`. If `nodes` is `None`, the tasks refer to
+/// the machines that `start` already has.
 fn lists(
     start: Given,
     nodes: Option<&Document>,

@@ -32,7 +32,8 @@ pub(crate) fn recognises(document: &Document) -> bool {
     let has_any = |keys: &str| keys.split(' ').any(|key| document.has_key(key));
     let is_app =
         has_any("id") && has_any("cpus mem cmd args instances container containers groups");
-    // A master's answers and the planner's own files have such keys, too.
+    // A master's responses and the planner's own files have some of the same keys as Marathon's
+    // definitions. These keys tell them apart.
     let others = "slaves frameworks slave_id framework_id get_agents machines applications";
     document.is_json() && (is_app || has_any("apps")) && !has_any(others)
 }
@@ -65,7 +66,8 @@ pub fn read_release(
 
 pub(crate) fn read(documents: &[Document], inventory: &mut Inventory) -> Result<(), PlanError> {
     let apps = apps(documents, &mut inventory.given)?;
-    // A master's pages list the tasks of these apps already. Their ids begin with that of the app.
+    // If a master's state was read too, it already lists the tasks of these apps. Match them by
+    // task ID, which begins with the app ID.
     let prefix = |id: &Arc<str>| (id[1..].replace('/', "_"), Arc::clone(id));
     let prefixes: BTreeMap<String, Arc<str>> = apps.keys().map(prefix).collect();
     let mut known: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
@@ -125,7 +127,8 @@ fn apps(documents: &[Document], given: &mut Given) -> Result<BTreeMap<Arc<str>, 
     let has_ports = machines.iter().any(|one| one.capacity.ports > 0);
     let has_disk = machines.iter().any(|one| one.capacity.disk_mib > 0);
     for (id, app) in &mut apps {
-        // Nearly every app has a port, and most lists of machines have no such column.
+        // If no machine lists ports or disk, ignore the app's request for them. Nearly every app
+        // needs a port, but most machine lists have no column for ports.
         let Shape {
             ports, disk_mib, ..
         } = &mut app.wanted.shape;
@@ -143,7 +146,8 @@ fn apps(documents: &[Document], given: &mut Given) -> Result<BTreeMap<Arc<str>, 
     Ok(apps)
 }
 
-/// Adds the apps in `json`, which lies in the group `parent`. The JSON parser limits the depth.
+/// Recursively adds the apps in `json`, which is inside the group `parent`. The recursion is
+/// bounded by the JSON parser's depth limit.
 fn collect(json: &Value, parent: &str, apps: &mut BTreeMap<Arc<str>, App>) -> Result<(), String> {
     if let Some(list) = json.as_array() {
         return list.iter().try_for_each(|one| collect(one, parent, apps));
@@ -221,7 +225,8 @@ impl App {
     }
 
     fn of_definition(definition: &Definition) -> Result<App, String> {
-        // Without `..`, so that a new field does not compile until it is modelled or dismissed.
+        // The pattern has no `..`, so that a new field fails to compile until it is either modelled
+        // or explicitly ignored.
         let Definition {
             instances,
             constraints,
@@ -277,7 +282,7 @@ impl App {
             app.add_constraint(&constraint.to_string())?;
         }
         if ports.iter().any(|port| *port != 0) {
-            // Two instances cannot bind one port.
+            // Two instances on the same host cannot bind the same fixed port.
             app.add_constraint("hostname:UNIQUE")?;
             app.unmodelled
                 .insert("whether a fixed host port is offered and free");

@@ -21,11 +21,13 @@ const GPUS: &str = "GPUs|GPU|AcceleratorCount";
 const MODEL: &str = "GPU model|AcceleratorName";
 const REGION: &str = "Region Code|Region|Location";
 
-/// One of these marks a cloud's list. A user's own list may have the other names, too.
+/// A list counts as a cloud's price list only if it has one of these columns. The other column
+/// names are not enough, because a user's own list may have them too.
 const MARKS: &str = "API Name|PricePerUnit|AcceleratorCount";
 
-/// AWS lists a type once for each combination of these. Where a list has the usual value, only
-/// lines with that value count.
+/// Columns in which AWS lists variants of a type, each with its usual value. AWS has one line for
+/// each combination. If the usual value occurs in a column, only the lines with that value are
+/// used.
 const USUAL: [(&str, &str); 8] = [
     ("TermType", "OnDemand"),
     ("Operating System", "Linux"),
@@ -39,7 +41,8 @@ const USUAL: [(&str, &str); 8] = [
 
 fn score(names: &[&str]) -> usize {
     let has = |wanted: &str| wanted.split('|').any(|name| names.contains(&name));
-    // Only a user's own list limits the number of machines, and that must not be ignored.
+    // A column `max` shows that this is a user's own list. It must not be read as a cloud's price
+    // list, because that would ignore the limit.
     usize::from(has(MARKS) && has(NAME) && !has("max|Max"))
 }
 
@@ -122,7 +125,7 @@ pub fn read_prices(
     Ok(Some((types, note)))
 }
 
-/// The sentences on lines that gave no type.
+/// Sentences for the user about the lines of the price list that were left out.
 fn left_out(skipped: &[&str], has_loose_gpus: bool) -> String {
     let mut note = String::new();
     if !skipped.is_empty() {
@@ -148,7 +151,8 @@ fn refuse_clouds_json(document: &Document) -> Result<(), PlanError> {
     Ok(())
 }
 
-/// Whether a comma in a number cannot be one that separates thousands.
+/// Whether the number has a comma that must be a decimal comma, because it cannot be a thousands
+/// separator.
 fn has_decimal_comma(text: &str) -> bool {
     let digits = split_unit(text).1;
     let whole = digits.split('.').next().unwrap_or_default();
@@ -164,7 +168,8 @@ fn machine_type(
 ) -> Result<Option<MachineType>, String> {
     let [name, cpus, memory, price, gpus, model, _] = cells;
     let number = |text: &str| {
-        // A spreadsheet reformats numbers, but not a string such as `1,952 GiB`.
+        // A spreadsheet with decimal commas reformats plain numbers, but leaves text such as `1,952
+        // GiB` unchanged. There the comma still separates thousands.
         let (_, digits, unit) = split_unit(text);
         let is_decimal =
             has_decimal_comma(text) || has_commas && (unit.is_empty() || text == price);

@@ -7,7 +7,8 @@ use tepui_plan::input::texts::AMOUNT_MAX;
 /// One GPU in [`Amounts`].
 pub(crate) const GPU: i64 = WHOLE_GPU_MILLI as i64;
 
-/// The text of a constraint: the attribute, a list with commas, has one of the `wanted` items.
+/// Returns the text of a constraint which requires that the attribute `field`, a comma-separated
+/// list, contains one of the `wanted` items.
 pub(crate) fn lists_any(field: &str, wanted: &str) -> String {
     let wanted = wanted
         .split(',')
@@ -24,8 +25,8 @@ pub(crate) fn allowed(constraints: &[Constraint], machines: &[&Machine]) -> usiz
     all.filter(|one| spread.forbids(*one).is_none()).count()
 }
 
-/// Whether a constraint changes anything. One that all machines meet is left out, so that it does
-/// not exclude new machines, whose attributes are not known.
+/// Whether a constraint excludes any existing machine. Callers drop constraints that do not,
+/// because these could wrongly exclude new machines, whose attributes are unknown.
 pub(crate) fn matters(constraint: &Constraint, machines: &[Machine]) -> bool {
     let machines: Vec<&Machine> = machines.iter().collect();
     !constraint.is_fixed() || allowed(std::slice::from_ref(constraint), &machines) < machines.len()

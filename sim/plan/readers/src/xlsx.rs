@@ -1,8 +1,8 @@
-//! Converts one sheet of an Excel workbook to a list with tabs between its cells.
+//! Converts one sheet of an Excel workbook to tab-separated text.
 //!
-//! A row keeps its number as its line. A formula gives the result that was saved with it, and a
-//! cell that is merged with those below it applies to each of their rows. Rows that a filter hides
-//! are read too.
+//! Line numbers in the text match the sheet's row numbers. A formula is replaced by the result that
+//! was saved with it. A cell that is merged with the cells below it is repeated in each of their
+//! rows. Rows that a filter hides are read too.
 
 use calamine::{DataRef, Reader, SheetType, SheetVisible, Xlsx};
 use flate2::bufread::DeflateDecoder;
@@ -11,7 +11,8 @@ use std::io::{self, Cursor, Read};
 use std::path::Path;
 use tepui_plan::input::files::{UNCALCULATED, is_list};
 
-/// The most that a workbook may unpack to, and the longest list that is made of a sheet.
+/// The maximum uncompressed size of a workbook, and the maximum size of the text generated from a
+/// sheet.
 const BYTES_MAX: usize = 128 << 20;
 
 /// The most files in a workbook, and the most sheets.
@@ -30,7 +31,8 @@ const ADVICE: &str = "save it as .xlsx without a password, or as 'CSV UTF-8'";
 
 type Workbook<'a> = Xlsx<Cursor<&'a [u8]>>;
 
-/// Splits `hosts.xlsx#Sheet`, unless a file has that whole name.
+/// Splits `hosts.xlsx#Sheet` into the file and the sheet name, unless a file with that exact name
+/// exists.
 pub(crate) fn file_and_sheet(path: &Path) -> (&Path, Option<&str>) {
     let split = path.to_str().and_then(|text| {
         let lower = text.to_ascii_lowercase();
@@ -47,8 +49,8 @@ pub(crate) fn is_workbook(bytes: &[u8]) -> bool {
     bytes.starts_with(ZIP) || bytes.starts_with(COMPOUND)
 }
 
-/// The list in the sheet that is named, or else in the only visible sheet that has one. Returns the
-/// name of the sheet too, if there are others.
+/// Converts the sheet named `sheet` to text. If `sheet` is `None`, uses the only visible sheet that
+/// contains a list. Also returns the name of the sheet if the workbook has several.
 pub(crate) fn to_list(
     file: &str,
     bytes: &[u8],
@@ -112,7 +114,8 @@ fn over(limit: usize, what: &str) -> String {
     format!("the workbook is over the limit of {limit} {what}: save the sheet as 'CSV UTF-8'")
 }
 
-/// Unpacks each file once without storing it, because an archive may state wrong sizes.
+/// Checks the uncompressed size of the workbook by decompressing each file and discarding the data.
+/// The sizes that an archive declares cannot be trusted.
 fn check_unpacked(bytes: &[u8]) -> Result<(), String> {
     let too_large = || over(BYTES_MAX >> 20, "MiB, unpacked");
     let mut left = BYTES_MAX.checked_sub(bytes.len()).ok_or_else(too_large)? as u64;
@@ -127,7 +130,8 @@ fn check_unpacked(bytes: &[u8]) -> Result<(), String> {
         };
         let [name, extra] = [[a, b], [c, d]].map(|length| usize::from(u16::from_le_bytes(length)));
         let mut file = DeflateDecoder::new(bytes.get(start + 30 + name + extra..).unwrap_or(&[]));
-        // This fails for a file that is not packed. Damage is reported when the file is read.
+        // Ignore errors: decompression fails for a file that is stored uncompressed, and real
+        // damage is reported later, when the file is read.
         let _ = io::copy(&mut (&mut file).take(left + 1), &mut io::sink());
         left = left
             .checked_sub(file.total_out().max(file.total_in()))
@@ -136,8 +140,8 @@ fn check_unpacked(bytes: &[u8]) -> Result<(), String> {
     Ok(())
 }
 
-/// The remaining limits for stored data. Shared strings and merged cells take more space here than
-/// in the file.
+/// How much more data may still be stored. This needs its own limit, because shared strings and
+/// merged cells are repeated in memory, but stored only once in the file.
 struct Left {
     cells: usize,
     bytes: usize,
@@ -201,7 +205,8 @@ fn shown(value: DataRef<'_>, is_formula: bool) -> String {
         DataRef::Empty if is_formula => UNCALCULATED.to_owned(),
         DataRef::Empty => String::new(),
         DataRef::Int(number) => number.to_string(),
-        // Spreadsheets show 15 digits, so that 0.1 * 30 is 3.
+        // Round to 15 digits, as spreadsheets do for display, so that floating-point noise does not
+        // turn a whole number into a fraction.
         DataRef::Float(number) => format!("{number:.14e}")
             .parse()
             .unwrap_or(number)

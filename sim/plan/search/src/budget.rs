@@ -1,11 +1,12 @@
 //! Limits how long a search runs.
 //!
 //! A budget counts steps, not time, so that the same input gives the same answer on every host. A
-//! step is about the work of looking at one machine for one task.
+//! step is about the work of checking one machine for one task.
 //!
-//! A search must not know its limit: it improves its answer until [`Budget::spend`] refuses. So a
-//! search that was ended by a clock is repeated exactly by the steps that it had used. For the same
-//! reason, threads cannot share a budget: count their steps when a round of them has ended.
+//! A search must not depend on its limit: it improves its answer until [`Budget::spend`] returns
+//! false. So a search that a timeout stopped can be reproduced exactly, by setting the limit to the
+//! number of steps that it used. To keep results reproducible, threads must not share a budget:
+//! charge their steps after each parallel round has finished.
 
 use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,7 +29,8 @@ pub struct Watch {
 }
 
 impl Budget {
-    /// A budget of so many steps. The default has no limit until [`Budget::by_default`] sets one.
+    /// A budget with a limit of `steps`. In contrast, the default budget has no limit until
+    /// [`Budget::by_default`] sets one.
     #[must_use]
     pub fn of(steps: u64) -> Budget {
         Budget {
@@ -37,7 +39,7 @@ impl Budget {
         }
     }
 
-    /// Sets the limit, unless there is one.
+    /// Sets the limit to `steps`, unless a limit is already set.
     pub fn by_default(&self, steps: u64) {
         self.limit.set(self.limit.get().or(Some(steps)));
     }
@@ -46,7 +48,8 @@ impl Budget {
     /// does.
     #[must_use]
     pub fn spend(&self, steps: u64) -> bool {
-        // Every call counts, so that a number of steps names exactly one call.
+        // Charge at least one step, so that each value of `used` identifies exactly one call, and a
+        // search can be reproduced up to that call.
         let used = self.used.get().saturating_add(steps.max(1));
         let is_over = self.limit.get().is_some_and(|limit| used > limit);
         if self.ended.get() || is_over || self.watch.stop.load(Ordering::Relaxed) {
@@ -57,13 +60,14 @@ impl Budget {
         true
     }
 
-    /// The steps that were granted. With this limit, the search ends at the same point.
+    /// The number of steps spent so far. A budget with this limit stops the same search at the same
+    /// point.
     #[must_use]
     pub fn used(&self) -> u64 {
         self.used.get()
     }
 
-    /// Whether a search was refused steps.
+    /// Whether [`Budget::spend`] has returned false.
     #[must_use]
     pub fn has_ended(&self) -> bool {
         self.ended.get()
@@ -74,7 +78,7 @@ impl Budget {
         self.watch.tell(progress);
     }
 
-    /// The part that other threads can use.
+    /// A handle with which other threads can read the progress and stop the search.
     #[must_use]
     pub fn watch(&self) -> Arc<Watch> {
         Arc::clone(&self.watch)

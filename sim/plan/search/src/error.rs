@@ -32,7 +32,7 @@ pub enum PlanError {
     /// The requested placement policy does not exist.
     #[error(transparent)]
     Policy(#[from] tepui_core::placement::UnknownPolicy),
-    /// A value is invalid, and has no line in a file.
+    /// A value is invalid, and the error cannot be attributed to a line of a file.
     #[error(transparent)]
     Value(#[from] InvalidValue),
 }
@@ -123,7 +123,7 @@ pub enum InvalidValue {
     UnsupportedRules {
         /// The shape as the value of a flag.
         given: String,
-        /// The same shape without its rules.
+        /// The same shape without the role, the application and the constraints.
         plain: String,
     },
     /// A shape has other constraints than the running application with this name.

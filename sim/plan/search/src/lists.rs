@@ -19,7 +19,8 @@ pub fn tally<T: Ord>(values: impl IntoIterator<Item = T>) -> BTreeMap<T, usize> 
     counts
 }
 
-/// The different values in the order of their first appearance, and the index of each among them.
+/// Returns the distinct values in order of first appearance, and for each input value its index in
+/// that list.
 pub(crate) fn numbered<T: Clone + Ord>(values: impl Iterator<Item = T>) -> (Vec<T>, Vec<usize>) {
     let mut known = BTreeMap::new();
     let mut different = Vec::new();

@@ -17,18 +17,19 @@ use tepui_plan::fit::Occupied;
 use tepui_plan::place::Crowd;
 use tepui_plan::place::bounds::{by_shape, least_machines};
 
-/// How deep a chain of tasks may go that push each other aside.
+/// The maximum length of a chain in which one task displaces the next.
 const DEPTH: usize = 2;
 
-/// How often tasks are pushed aside for each order of tasks, by the number of machines: each time
-/// takes as long as there are machines.
+/// Limits how often tasks are displaced for each placement order. It is divided by the number of
+/// machines, because the time for each displacement grows with that number.
 const EFFORT: usize = 200_000;
 
 /// The range to which the effort for each order is clamped.
 const EFFORT_EACH: (usize, usize) = (20, 3000);
 
-/// From this many machines on, the least effort is made if the sums prove that tasks must wait.
-/// More would place a few more of them, and leave no budget to find the machines that help.
+/// On clusters with at least this many machines, the search uses the minimum effort if a lower
+/// bound already proves that tasks must wait. More effort would place only a few more tasks, and
+/// leave no budget for finding the machines to add.
 const LARGE: usize = 200;
 
 /// The fewest tasks that wait after a change.
@@ -46,30 +47,33 @@ pub struct BestCase {
     pub moved: usize,
     /// Constraints that need more values of an attribute than are left.
     pub too_few: Vec<TooFew>,
-    /// Where tasks start or go.
+    /// The machines on which the best placement starts waiting tasks, or to which it moves running
+    /// ones.
     #[serde(skip)]
     pub places: Vec<Placed>,
 }
 
-/// A constraint that needs more values than are left, such as racks.
+/// A constraint that needs more distinct attribute values than remain after the change, such as
+/// three racks when only two are left.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct TooFew {
-    /// The attribute.
+    /// The attribute that the constraint refers to, such as `rack`.
     pub field: String,
-    /// How many values it needs.
+    /// How many distinct values of the attribute the constraint needs.
     pub needs: u32,
-    /// How many are left.
+    /// How many distinct values of the attribute remain after the change.
     pub left: usize,
     /// The applications with this constraint.
     pub applications: BTreeSet<Arc<str>>,
 }
 
-/// The place of a task.
+/// Where the best placement puts one task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Placed {
     /// The task's name.
     pub task: String,
-    /// The machine that it leaves; `None` if it waits, or if that machine is lost.
+    /// The machine that the task moves away from; `None` if the task was waiting, or if its machine
+    /// is lost.
     pub from: Option<String>,
     /// The machine on which it fits.
     pub to: String,
@@ -80,15 +84,16 @@ struct Settled {
     after: Snapshot,
     waiting: Vec<Task>,
     crowd: Crowd,
-    /// How many tasks have no place unless running ones move.
+    /// How many tasks cannot be placed unless running tasks are moved.
     without_moves: usize,
     /// The tasks without a place, as indices into `waiting`.
     left: Vec<usize>,
 }
 
 impl Simulator<'_> {
-    /// Finds the best case of a change after which tasks wait in a simulation. `None` if a quota or
-    /// a rejection is the reason: then no placement helps.
+    /// Finds the best possible placement for a change that leaves tasks waiting in the simulation.
+    /// Returns `None` if they wait because of a quota or a rejected request, since no placement
+    /// helps then.
     ///
     /// # Errors
     /// The same errors as [`Simulator::what_if`].
@@ -164,7 +169,8 @@ impl Simulator<'_> {
     }
 }
 
-/// How many tasks have each shape, and the empty machines.
+/// Returns the number of tasks of each shape, both running and waiting, and the resources of each
+/// machine without any tasks.
 fn sizes(after: &Snapshot, waiting: &[Task]) -> (BTreeMap<Shape, usize>, Vec<Free>) {
     let tasks = by_shape(after.tasks().chain(waiting).map(|task| &task.shape));
     (tasks, after.machines.iter().map(Machine::free).collect())
@@ -188,14 +194,16 @@ fn places(crowd: &Crowd, after: &Snapshot, waiting: &[Task]) -> Vec<Placed> {
     placed.collect()
 }
 
-/// A proven lower bound for the number of waiting tasks, whatever is moved.
+/// A proven lower bound for the number of waiting tasks, whichever tasks are moved.
 ///
-/// First each kind is placed by itself, beside running tasks of the same kind only: what does not
-/// fit then never does. After that, the sums of resources count for all tasks together.
+/// First, each kind of task is placed on a cluster that runs only tasks of the same kind. Tasks
+/// that do not fit even then can never fit. Then a bound from resource totals is applied to all
+/// remaining tasks together.
 fn surely_waiting(found: &Settled, daemons: &Daemons, budget: &Budget) -> usize {
     let after = &found.after;
     let waiting = &found.waiting;
-    // If the placement has all tasks of a kind, these also fit by themselves.
+    // Check only the kinds that have unplaced tasks. If all tasks of a kind were placed among other
+    // tasks, they also fit by themselves.
     let left = found.left.iter().map(|one| Demand::of(&waiting[*one]));
     let mut kinds: BTreeMap<Demand, (i64, Vec<_>)> = left.map(|one| (one, (0, vec![]))).collect();
     for task in waiting {
@@ -229,7 +237,8 @@ fn surely_waiting(found: &Settled, daemons: &Daemons, budget: &Budget) -> usize 
         surely += unplaced;
     }
     tasks.retain(|_, count| *count > 0);
-    // This search is short and gives the usual reason, so it also runs after the budget has ended.
+    // Bisect for the fewest tasks that must wait according to the resource totals. This is quick
+    // and covers the most common cause, so it runs even if the budget is exhausted.
     let mut least = 0;
     let mut enough = found.left.len().saturating_sub(surely);
     while least < enough {
@@ -243,7 +252,8 @@ fn surely_waiting(found: &Settled, daemons: &Daemons, budget: &Budget) -> usize 
     surely + least
 }
 
-/// The constraints of these applications that need more values than the machines have.
+/// The constraints of these applications that need more distinct attribute values, such as racks,
+/// than the machines have.
 fn too_few(after: &Snapshot, applications: &BTreeSet<&Arc<str>>) -> Vec<TooFew> {
     let mut found: BTreeMap<(String, u32, usize), BTreeSet<Arc<str>>> = BTreeMap::new();
     for application in applications {

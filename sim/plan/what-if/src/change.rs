@@ -68,7 +68,8 @@ pub struct WeightChange {
     pub weight_milli: i64,
 }
 
-/// All changes. Machines are lost last, after the cluster has come to rest with the other changes.
+/// All changes of one simulation. Machines are lost last, after the cluster has settled with the
+/// other changes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Changes {
     /// Machines to lose.

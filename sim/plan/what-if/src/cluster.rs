@@ -37,9 +37,10 @@ pub(super) struct Cluster {
     pub(super) allocator: Allocator,
     /// The weights and quotas that were accepted.
     pub(super) roles: Roles,
-    /// Only the constraints are used: the allocator applies reservations and limits.
+    /// Only the constraints in these rules are used, because the allocator itself enforces
+    /// reservations and limits.
     pub(super) rules: Rules,
-    /// The tenant of each request of the plan.
+    /// The placement rules for each entry of the plan's `requests`.
     pub(super) tenants: Arc<[Tenant]>,
     /// The free resources of each machine, for all roles together; `None` if it is lost, or not
     /// added yet.
@@ -92,7 +93,8 @@ impl Cluster {
             steps: 500 * machines.len() as u64 + 100 * plan.units.len() as u64,
         };
         for (number, role) in plan.frameworks.iter().enumerate() {
-            // Ids decide between equal shares, and frameworks subscribe in any order.
+            // Give frameworks random IDs. The allocator breaks ties between equal shares by ID, and
+            // real frameworks subscribe in any order.
             let id = format!("{:x}-{number}", cluster.random.draw());
             let id = FrameworkId::new(&id).expect("numbers are an id");
             let index = FrameworkIndex::nth(number);
@@ -152,7 +154,8 @@ impl Cluster {
         self.standings[unit] = Standing::Waiting;
     }
 
-    /// Removes machines. Their tasks wait then, except those of per-host daemons.
+    /// Removes machines from the cluster. Their tasks start waiting, except for those of per-host
+    /// daemons, which just stop.
     pub(super) fn lose(&mut self, machines: &[usize]) -> Result<(), PlanError> {
         for machine in machines {
             let removed = self.allocator.remove_agent(AgentIndex::nth(*machine));
@@ -187,8 +190,9 @@ impl Cluster {
         Ok(())
     }
 
-    /// Sets a role's quota. The error is why a master rejects that. With `force`, the cluster may
-    /// have less than the guarantees, and the role may use more than the limits.
+    /// Sets a role's quota. The error is the reason for which a master would reject it. With
+    /// `force`, the quota is accepted even if the cluster is smaller than the guarantees, or the
+    /// role already uses more than the limits.
     pub(super) fn set_quota(&mut self, change: &QuotaChange, force: bool) -> Result<(), String> {
         let role = Role::new(&change.role).map_err(|why| why.to_string())?;
         if role.parent().is_some() {

@@ -1,4 +1,5 @@
-//! Ways to choose `times` of `0..count`. Each is sorted.
+//! Combinations: the ways to choose `times` different numbers from `0..count`. Each combination is
+//! a sorted list.
 
 use std::collections::BTreeSet;
 use tepui_core::rng::SplitMix64;

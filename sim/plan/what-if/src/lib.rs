@@ -61,12 +61,13 @@ impl Settings {
     }
 }
 
-/// The state of the cluster after one step, when it had come to rest.
+/// The state of the cluster after one step of the simulation, once no more offers are made.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Stage {
     /// The step: `now`, `changed` or `lost`.
     pub after: &'static str,
-    /// The state of the cluster after this step. Losses share the states before them.
+    /// The state of the cluster after this step. It is an `Arc` because the simulations of
+    /// different losses share the states before the loss.
     pub state: Arc<State>,
 }
 
@@ -85,7 +86,8 @@ pub struct Answer {
     /// Whether all tasks that ran before still run, all added tasks run, and the master accepted
     /// all operator requests.
     pub survives: bool,
-    /// The cluster at the beginning, after all changes except losses, and after the losses.
+    /// The states of the cluster: at the beginning, after all changes except losses, and after the
+    /// losses.
     pub stages: Vec<Stage>,
     /// Operator requests that the master rejected, with the reasons.
     pub refused: Vec<String>,

@@ -16,29 +16,34 @@ use tepui_plan::PlanError;
 use tepui_plan::cluster::Machine;
 use tepui_plan::lists::total;
 
-/// If there are at most this many possible losses, the answer has all of them.
+/// If there are at most this many possible losses, the answer includes a full simulation of each.
 pub const ALL_MAX: usize = 64;
 
 /// The most losses that can be checked, whatever the user asks for.
 pub const DRAWS_MAX: usize = 1_000_000;
 
-/// Of more losses than this, only a random sample is considered, unless the user asks for more.
+/// If there are more possible losses than this, only a random sample is considered, unless the user
+/// asks for more.
 const LISTED_MAX: usize = 50_000;
 
-/// The size of that sample.
+/// The size of the random sample that is used if there are more than [`LISTED_MAX`] possible
+/// losses.
 const SAMPLE: usize = 1000;
 
 /// The most machines or racks in all considered losses together, which bounds their memory.
 const MEMBERS_MAX: usize = 10_000_000;
 
-/// How many losses whose tasks have the fewest other places come before any random draw.
+/// How many of the riskiest losses are simulated before any random ones. These are the losses whose
+/// tasks have the fewest other machines to go to.
 const SCARCE_FIRST: usize = 16;
 
-/// How many of many losses that the cluster survives are in the answer.
+/// If there are many losses, the answer includes at most this many of those that the cluster
+/// survives.
 const SURVIVED_SHOWN: usize = 8;
 
-/// The steps of all simulations for each seed, unless the user gives their number: about ten
-/// seconds. They are apart from the budget, so that a small budget cannot decide survival.
+/// The step limit for simulating losses, per seed, unless the user gives the number of losses:
+/// about ten seconds. It is separate from the search budget, so that a small budget cannot change
+/// the verdict.
 const STEPS_MAX: u64 = 1_000_000_000;
 
 /// The loss of any `times` values of a field together.
@@ -48,7 +53,8 @@ pub struct AnyLoss {
     pub field: String,
     /// How many values are lost together.
     pub times: usize,
-    /// How many random losses to simulate beside the likely worst. `None` for all that are cheap.
+    /// How many random losses to simulate in addition to the likely worst ones. `None` simulates as
+    /// many as the step limit allows.
     pub draws: Option<usize>,
     /// The cluster must survive each loss with each of these seeds.
     pub seeds: RangeInclusive<u64>,
@@ -57,10 +63,10 @@ pub struct AnyLoss {
 /// The losses that an answer is about.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Losses {
-    /// Those to simulate for the answer. Each entry has the machines that are lost together. It
-    /// includes all that the cluster was found not to survive.
+    /// The losses to simulate in full for the answer. Each entry lists the machines that are lost
+    /// together. This includes every loss that the cluster was found not to survive.
     pub sets: Vec<Vec<Loss>>,
-    /// How many other losses the cluster was found to survive.
+    /// How many further losses, not listed in `sets`, the cluster was found to survive.
     pub survived: usize,
     /// How many losses are possible; `u64::MAX` stands for any larger number too.
     pub possible: u64,
@@ -84,10 +90,11 @@ impl Losses {
     }
 }
 
-/// The machines with one value of the field.
+/// A failure domain: the machines that have one value of the field, such as one rack.
 struct Domain {
     machines: Vec<usize>,
-    /// Machines that may have this value too.
+    /// Machines that may belong to this domain too, because their value is missing or is spelt
+    /// differently.
     unsure: Vec<usize>,
     /// What the tasks on these machines request.
     used: Amounts,
@@ -100,7 +107,7 @@ struct Check<'a> {
     changes: &'a Changes,
     settings: &'a Settings,
     domains: Vec<Domain>,
-    /// The machines that the changes lose in any case.
+    /// The machines that the user's other changes already lose, in addition to each checked loss.
     always: Vec<usize>,
 }
 
@@ -114,10 +121,12 @@ struct CheckResults {
 }
 
 impl Simulator<'_> {
-    /// Chooses the losses to answer with. They happen after `changes`.
+    /// Checks the losses that `any` describes, and chooses those to include in the answer. The
+    /// losses happen after `changes`.
     ///
     /// # Errors
-    /// If `times` is 0 or larger than the number of values, and as [`Simulator::what_if`].
+    /// If `times` is 0 or larger than the number of values. Also the same errors as
+    /// [`Simulator::what_if`].
     pub fn losses(
         &self,
         any: &AnyLoss,
@@ -247,7 +256,8 @@ impl<'a> Check<'a> {
         open.sort_by_key(|(margin, _)| margin.places);
         let mut queue = vec![heaviest];
         queue.extend(open.into_iter().map(|(_, loss)| loss));
-        // Sorted combinations would all have the same member.
+        // Shuffle all but the riskiest losses, since only a part of the queue may be simulated. In
+        // sorted order, the first combinations would all contain the same domain.
         if self.any.draws.is_some() || self.any.times > 1 {
             let rest = queue.split_off(queue.len().min(1 + SCARCE_FIRST));
             let drawn = random.shuffled(rest.len()).into_iter();
@@ -273,8 +283,9 @@ impl<'a> Check<'a> {
         Ok(found)
     }
 
-    /// All possible losses. If these are too many: each domain whose tasks have few other places
-    /// together with the heaviest ones, and random losses.
+    /// Returns the losses to check: all possible ones, unless there are too many. In that case it
+    /// returns random losses, plus each domain whose tasks have few other machines to go to,
+    /// combined with the most heavily loaded domains.
     fn candidates(
         &self,
         possible: u64,
@@ -304,7 +315,8 @@ impl<'a> Check<'a> {
         Ok(Vec::from_iter(sample))
     }
 
-    /// The domains by the largest part that their tasks request of any resource of the cluster.
+    /// The domains sorted by load, the heaviest first. A domain's load is the largest share of any
+    /// cluster resource that its tasks request.
     fn heaviest_first(&self, machines: &[Machine]) -> Vec<usize> {
         let totals = total(machines.iter().map(|m| Amounts::of_capacity(&m.capacity)));
         let weight = |domain: &Domain| {
@@ -319,7 +331,8 @@ impl<'a> Check<'a> {
         order
     }
 
-    /// The machines of a loss, and if there are unsure ones, a second list that includes those.
+    /// Returns the list of machines in a loss. If further machines may belong to it, also returns a
+    /// second list that includes them.
     fn variants(&self, loss: &[usize]) -> Vec<Vec<usize>> {
         let domains = || loss.iter().map(|domain| &self.domains[*domain]);
         let mut lost = BTreeSet::from_iter(self.always.iter().copied());
@@ -332,7 +345,7 @@ impl<'a> Check<'a> {
         variants
     }
 
-    /// The least margin of each loss with any seed.
+    /// For each loss, how much spare capacity its tasks have elsewhere: the minimum over all seeds.
     fn margins(&self, losses: &[Vec<usize>]) -> Result<Vec<Margin>, PlanError> {
         let mut margins = vec![Margin::UNLIMITED; losses.len()];
         for seed in self.any.seeds.clone() {
@@ -340,7 +353,8 @@ impl<'a> Check<'a> {
             let (before, _) = self.simulator.losing(self.changes, &[], &settings)?;
             let mut room = FreeRoom::new(self.simulator.cluster(self.changes, &settings)?);
             for (margin, loss) in margins.iter_mut().zip(losses) {
-                // Capacity for the lost tasks does not help if the other changes fail.
+                // Spare capacity for the lost tasks proves nothing if the cluster already fails
+                // because of the other changes.
                 margin.is_proven &= before.survives;
                 for lost in self.variants(loss) {
                     *margin = margin.min(room.margin(&lost));

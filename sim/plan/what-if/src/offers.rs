@@ -16,17 +16,18 @@ use tepui_plan::PlanError;
 use tepui_plan::cluster::{Machine, Spread, offered};
 use tepui_plan::place::NOWHERE;
 
-/// The filter for unused resources. It is longer than any simulation.
+/// The refusal period for declined resources. It is longer than any simulation.
 const REFUSE: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// The cluster must be at rest after this many cycles. Otherwise the simulation fails.
+/// The maximum number of allocation cycles. The simulation fails if offers are still being made
+/// after that.
 const CYCLES_MAX: u32 = 24 * 3600;
 
 /// For this many cycles only frameworks with waiting GPU tasks get offers. These tasks can run on
 /// fewer machines, so they must start before the others use up the cpus there.
 const GPU_CYCLES: u32 = 2;
 
-/// The steps of a budget that it takes to make and decline an offer, and to launch a task.
+/// The budget steps that are charged for making and declining an offer, and for launching a task.
 const OFFER_STEPS: u64 = 150;
 const LAUNCH_STEPS: u64 = 500;
 
@@ -34,7 +35,8 @@ const LAUNCH_STEPS: u64 = 500;
 pub(super) struct Offer {
     pub(super) machine: usize,
     pub(super) free: Free,
-    /// Less than `free` has if GPUs are reserved for others, or kept back by a quota.
+    /// The GPUs that the role may use, in thousandths. This is less than in `free` if GPUs are
+    /// reserved for other roles, or withheld because of a quota.
     gpu_milli: i64,
     room: Room,
 }
@@ -77,7 +79,7 @@ impl Cluster {
         Err(broken("it does not come to rest"))
     }
 
-    /// Removes a framework's filters, if an offer may help it.
+    /// Revives a framework's offers by removing its filters, but only if it could use an offer.
     pub(super) fn revive(&mut self, framework: usize) {
         if self.can_launch(framework) {
             let revived = self.allocator.revive(FrameworkIndex::nth(framework), &[]);
@@ -124,7 +126,8 @@ impl Cluster {
             self.launch_all(framework as usize, &mut offers, &mut evened);
             self.decline(framework as usize, &offers);
         }
-        // A new instance may make groups even, and so allow machines that were declined before.
+        // A new instance may even out the groups of a `GROUP_BY` constraint, so that machines which
+        // were declined before are allowed now.
         let is_evened =
             |unit: &usize| evened.contains(&plan.demand(&plan.units[*unit]).application);
         for framework in 0..self.waiting.len() {
@@ -155,7 +158,8 @@ impl Cluster {
             if failed.contains(&number) {
                 return true;
             }
-            // The next task usually has the same shape, and then only one score has changed.
+            // Reuse the scores if this task has the same shape as the previous one, which is
+            // common. Only the offer used by that task needed a new score.
             if scored.replace(shape) != Some(shape) || self.policy == Policy::Random {
                 scores = offers.iter().map(|one| self.score(one, shape).0).collect();
             }

@@ -18,7 +18,7 @@ const TASKS_MAX: usize = 200_000;
 /// framework is offered every machine.
 const FRAMEWORKS_MAX: usize = 200;
 
-/// A task.
+/// A task in the simulation.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Unit {
     pub(super) name: Arc<str>,
@@ -26,9 +26,10 @@ pub(super) struct Unit {
     pub(super) request: usize,
     /// The machine and the GPUs of the task in the snapshot; `None` if it waits there.
     pub(super) home: Option<(usize, Devices)>,
-    /// Whether its role may use what it needs on that machine. If not, it waits.
+    /// Whether the task's role may use the resources that the task needs on its `home` machine. If
+    /// not, the task starts out waiting.
     pub(super) fits_home: bool,
-    /// Whether the change adds it.
+    /// Whether the task is added by the simulated change, rather than being in the snapshot.
     pub(super) to_come: bool,
     /// Whether the task ends with its machine, because it belongs to a per-host daemon.
     pub(super) ends: bool,
@@ -36,21 +37,22 @@ pub(super) struct Unit {
     pub(super) pinned: bool,
 }
 
-/// What equal tasks request.
+/// A resource request, which is shared by all tasks with the same demand.
 #[derive(Clone, Debug)]
 pub(super) struct Request {
     pub(super) demand: Demand,
     /// The resources in the form in which a framework takes them from an offer.
     pub(super) amounts: Resources,
     pub(super) framework: usize,
-    /// The position of the role and the application among all of them, sorted.
+    /// The index of this request's (role, application) pair in the sorted list of all such pairs.
     pub(super) application: usize,
 }
 
 /// Everything that a what-if simulation needs.
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
-    /// The snapshot without its tasks. The machines that the change adds follow its own.
+    /// The snapshot without its tasks. Machines that the change adds come after the snapshot's
+    /// machines.
     pub(super) empty: Snapshot,
     /// How many of the machines are in the snapshot.
     pub(super) present: usize,
@@ -61,7 +63,7 @@ pub(super) struct Plan {
     pub(super) frameworks: Vec<Role>,
     /// All resources of each machine.
     pub(super) totals: Vec<Resources>,
-    /// By machine of the snapshot: what each framework uses there.
+    /// For each machine of the snapshot, the resources that each framework uses on it.
     pub(super) used: Arc<Vec<BTreeMap<usize, Resources>>>,
     pub(super) measure: Measure,
     pub(super) daemons: Daemons,
@@ -122,7 +124,8 @@ impl Plan {
         Ok(plan)
     }
 
-    /// `demands` are sorted by role and application, and come with the index of their request.
+    /// Creates the frameworks for `demands`. These must be sorted by role and application; each is
+    /// paired with the index of its request.
     fn make_frameworks(&mut self, demands: &[(Demand, usize)]) -> Result<(), PlanError> {
         let applications = demands.chunk_by(|(left, _), (right, _)| {
             (&left.role, &left.application) == (&right.role, &right.application)

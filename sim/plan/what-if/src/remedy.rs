@@ -34,8 +34,9 @@ pub struct Remedy {
 }
 
 impl Simulator<'_> {
-    /// Finds machines to add so that all tasks run after these changes, as far as possible. The
-    /// tasks are placed by a policy, not by the simulated cluster, which may need a few more.
+    /// Finds machines to add so that, as far as possible, all tasks run after these changes. This
+    /// places the tasks with a policy instead of simulating offers, so the simulated cluster may
+    /// need a few more machines.
     ///
     /// # Errors
     /// The same errors as [`Simulator::what_if`].
@@ -88,7 +89,7 @@ fn addition(kind: &MachineType, count: usize) -> Addition {
     }
 }
 
-/// The names of the attributes that these fields mean, spelt as on the machines.
+/// The attribute names that `fields` refer to, in the spelling that the machines use.
 fn attributes<'a>(plan: &Plan, fields: impl Iterator<Item = &'a str>) -> BTreeSet<String> {
     let fields: BTreeSet<&str> = fields.filter(|field| !is_host(field)).collect();
     let names = attribute_names(&plan.empty.machines)
@@ -97,10 +98,9 @@ fn attributes<'a>(plan: &Plan, fields: impl Iterator<Item = &'a str>) -> BTreeSe
     names.map(str::to_owned).collect()
 }
 
-/// The machines that can be added, those of the most frequent kind first. Of each kind, there are
-/// first copies with new values of all attributes on which a constraint or a loss depends, then
-/// copies with new values only of the attributes that decide what is lost, and then copies without
-/// changes.
+/// The candidate machines to add, starting with copies of the most frequent kind. For each kind,
+/// the order is: copies with new values for all attributes that a constraint or a loss depends on;
+/// copies with new values only for the attributes that a loss depends on; and exact copies.
 fn candidates(
     plan: &Plan,
     changes: &Changes,
@@ -152,8 +152,8 @@ fn usual_kinds(machines: &[Machine]) -> impl Iterator<Item = &Machine> {
     kinds.into_iter().take(KINDS_MAX).map(|(like, _)| like)
 }
 
-/// Replaces the price of a machine if there are no prices: larger machines cost more. A cpu counts
-/// as much as 4 GiB, and a GPU as much as 16 cpus, as in the policy `BestFit`.
+/// A stand-in for the price of a machine if the input has no prices: larger machines cost more. A
+/// cpu counts as much as 4 GiB, and a GPU as much as 16 cpus, as in the policy `BestFit`.
 fn size(machine: &Machine) -> i64 {
     let Capacity {
         cpu_milli,

@@ -11,7 +11,8 @@ use tepui_core::placement::{Amounts, Free, Shape, times};
 use tepui_plan::cluster::roles::covers;
 use tepui_plan::cluster::{Constraint, Machine, per_host};
 
-/// The allocator does not offer a machine that has less than this, and little memory.
+/// The allocator does not offer a machine that has fewer free cpus than this, in thousandths, and
+/// also little free memory.
 const OFFERED_CPU_MILLI: i64 = 10;
 
 /// The machines on which a shape fits are cached if there are at most this many. If there are more,
@@ -23,7 +24,8 @@ const REMEMBERED_MAX: usize = 512;
 pub(super) struct Margin {
     /// Whether all of them start again, in any order.
     pub(super) is_proven: bool,
-    /// The fewest other places that one of them has. Counting ends when there are enough.
+    /// The smallest number of alternative places that any lost task has. Counting stops once there
+    /// are enough.
     pub(super) places: usize,
 }
 
@@ -42,14 +44,16 @@ impl Margin {
     }
 }
 
-/// The free capacity of a cluster at rest.
+/// The free capacity of a simulated cluster that has settled.
 pub(super) struct FreeRoom {
     cluster: Cluster,
     /// The running tasks by machine.
     tasks: Vec<Vec<usize>>,
-    /// By request: whether a quota, or a waiting instance, may keep such a task from starting.
+    /// For each request, whether a quota or an already waiting instance might keep such a task from
+    /// starting. The proof does not cover these cases.
     needs_simulation: Vec<bool>,
-    /// The applications in which an instance can forbid other machines than its own.
+    /// The applications whose constraints let an instance on one machine rule out other machines,
+    /// such as those in the same rack.
     interacting: BTreeSet<Arc<str>>,
     /// The machines on which each shape fits; `None` if there are many.
     fitting: BTreeMap<Shape, Option<Vec<usize>>>,
@@ -58,9 +62,10 @@ pub(super) struct FreeRoom {
 /// The lost tasks that compete with one lost task for capacity.
 struct Rivals {
     count: usize,
-    /// The most that one of them requests of each resource.
+    /// For each resource, the largest amount that any of these competing tasks requests.
     largest: Amounts,
-    /// Whether one of them is enough to make a machine useless, whatever is left there.
+    /// Whether a single competing task must be assumed to make a machine unusable, however many
+    /// resources remain free there.
     is_one_enough: bool,
 }
 
@@ -149,7 +154,9 @@ impl FreeRoom {
             let rivals = Rivals {
                 count,
                 largest,
-                // Sums say nothing about single GPUs.
+                // For a task with GPUs, assume that one competing task can block a machine, because
+                // resource totals do not show how much of each GPU is free. The same applies if
+                // other instances of its application can rule out a machine.
                 is_one_enough: demand.shape.gpus > 0 || has_siblings && !is_fixed,
             };
             let places = self.places(request, lost, &rivals);
@@ -165,7 +172,8 @@ impl FreeRoom {
         margin
     }
 
-    /// How many rivals must start before a task of this request has no machine left.
+    /// How many competing tasks would have to start before a task with this request fits on no
+    /// machine.
     fn places(&mut self, request: usize, lost: &[usize], rivals: &Rivals) -> usize {
         let cluster = &self.cluster;
         let tenant = &cluster.tenants[request];
@@ -223,7 +231,8 @@ fn interacting(cluster: &Cluster) -> BTreeSet<Arc<str>> {
     let snapshot = &cluster.plan.empty;
     let hosts: BTreeSet<&str> = snapshot.machines.iter().map(Machine::host).collect();
     let share_hosts = hosts.len() < snapshot.machines.len();
-    // `per_host` looks at every machine, and many applications have the same constraint.
+    // Cache the results of `per_host`, because it looks at every machine, and many applications
+    // have the same constraint.
     let mut known = BTreeMap::new();
     let mut is_local = |constraint: &Constraint| {
         let is_per_host = || !share_hosts && per_host(constraint, &snapshot.machines).is_some();

@@ -14,19 +14,20 @@ use tepui_plan::budget::Budget;
 use tepui_plan::cluster::{Demand, Snapshot, Task};
 use tepui_plan::input::Platform;
 
-/// How many clusters are kept, one for each seed. Each takes about 30 MiB for 5,000 machines.
+/// How many simulated clusters are cached, one for each seed. Each takes about 30 MiB for 5,000
+/// machines.
 const KEPT_MAX: usize = 5;
 
 /// Simulates changes of one cluster. Its work counts towards a budget, but a simulation always runs
 /// to its end.
 pub struct Simulator<'a> {
-    /// What all simulations and searches spend.
+    /// The budget to which all simulations and searches are charged.
     pub budget: &'a Budget,
     unchanged: Plan,
     platform: Platform,
-    /// The last changes without their losses, and their plan.
+    /// A cache: the most recently simulated changes, without their losses, and the plan for them.
     last: RefCell<Option<(Changes, Arc<Plan>)>>,
-    /// The clusters of that plan.
+    /// The cached clusters for the plan in `last`, one for each seed.
     kept: RefCell<Vec<BeforeLoss>>,
 }
 
@@ -58,7 +59,7 @@ impl<'a> Simulator<'a> {
         })
     }
 
-    /// Counts work that is done whether or not the budget has ended.
+    /// Charges steps to the budget, for work that is done even if the budget is exhausted.
     pub(super) fn charge(&self, steps: usize) {
         let _ = self.budget.spend(steps as u64);
     }
@@ -89,13 +90,14 @@ impl<'a> Simulator<'a> {
         Ok(kinds)
     }
 
-    /// Simulates first all changes, and then all losses at once.
+    /// Simulates all changes except the losses, and then all losses at once.
     ///
     /// # Errors
     /// If the cluster is too large to simulate, or a change names something that does not exist.
     pub fn what_if(&self, changes: &Changes, settings: &Settings) -> Result<Answer, PlanError> {
         let plan = self.plan(changes)?;
-        // An added machine is lost as well, for example if it is in a rack that is lost.
+        // Losses apply to added machines too, for example if one is added to a rack that is then
+        // lost.
         let lost = changes.lost(&plan.empty.machines)?;
         let (answer, steps) = self.losing(changes, &lost, settings)?;
         self.charge(steps);

@@ -1,20 +1,22 @@
-//! Machines of which the input does not say whether a loss includes them, such as those with an
-//! empty cell for their rack. A verdict counts only if it also holds when they are lost too.
+//! Finds machines for which the input leaves open whether a loss includes them, such as machines
+//! with an empty cell for their rack. A verdict is valid only if it also holds when these machines
+//! are lost too.
 
 use super::change::{Changes, Loss};
 use std::collections::BTreeMap;
 use tepui_plan::cluster::{Machine, is_host, same_name};
 use tepui_plan::input::MODEL_ATTRIBUTE;
 
-/// Every machine is in one of each of these. Other attributes may be absent on purpose.
+/// Attributes that describe a location. Every machine has such a location, so a missing value means
+/// "unknown". Other attributes may be absent on purpose.
 const PLACES: &str = "rack rack_id zone availability_zone az region datacenter dc site room row \
                       pod chassis switch pdu";
 
-/// What people write for a value that they do not know, or that is the one above.
+/// Placeholders that people write for an unknown value, or for "same as the row above".
 const BLANKS: &str = "n/a none null nil unknown tbd todo ditto same unassigned unset undefined";
 
-/// The words and numbers of a value, so that `r1` and `R-01` are equal, but not `1-11` and `11-1`.
-/// `None` if it stands for no value.
+/// Normalizes a value to its words and numbers, so that `r1` and `R-01` are equal, but `1-11` and
+/// `11-1` are not. Returns `None` for a missing value or a placeholder.
 fn spelling(value: Option<&str>) -> Option<String> {
     let value = value?;
     let is_blank = BLANKS
@@ -54,7 +56,7 @@ pub fn unsure<'a>(machines: &'a [Machine], loss: &Loss, is_any: bool) -> Vec<&'a
     machines.iter().filter(is_unsure).collect()
 }
 
-/// The changes, with the loss of these machines too.
+/// A copy of `changes` that also loses `machines`.
 #[must_use]
 pub fn losing_too(changes: &Changes, machines: &[&Machine]) -> Changes {
     let mut worse = changes.clone();

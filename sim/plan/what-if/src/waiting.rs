@@ -1,8 +1,8 @@
 //! Finds out which tasks of a simulated cluster wait, and why.
 //!
-//! A task waits because its framework declines all offers, or because the master does not offer
-//! what is free. The framework's reason comes from the checks by which it decides. The master's
-//! reason is a quota.
+//! A task waits either because its framework declines all offers, or because the master does not
+//! offer the free resources. In the first case, the reason comes from the same checks that the
+//! framework applies to offers. In the second case, the reason is a quota.
 
 use super::cluster::{Cluster, amount};
 use super::offers::Offer;
@@ -26,11 +26,13 @@ pub struct Waiting {
     pub tasks: usize,
     /// The resources that each task requests, as text.
     pub shape: String,
-    /// For each resource, on how many machines too little of it is free.
+    /// For each resource, the number of machines that do not have enough of it free for one of
+    /// these tasks.
     pub short_on: BTreeMap<&'static str, usize>,
-    /// For each constraint, how many machines it forbids.
+    /// For each constraint, the number of machines that it rules out for these tasks.
     pub forbidden_on: BTreeMap<String, usize>,
-    /// On how many machines a task would fit that the master does not offer to the role.
+    /// The number of machines on which a task would fit, but which the master does not offer to the
+    /// role.
     pub kept_from_it_on: usize,
     /// Why the master does not offer these machines: a limit of the role, or guarantees of other
     /// roles.
@@ -116,7 +118,8 @@ pub(super) fn waiting(cluster: &Cluster) -> Vec<Waiting> {
     all
 }
 
-/// Counts one of a few reasons, without making its text for each machine.
+/// Increments the count of `reason` in a short list. Counting the reasons as values avoids
+/// formatting a string for each machine.
 fn count<T: PartialEq>(counts: &mut Vec<(T, usize)>, reason: T) {
     match counts.iter_mut().find(|(known, _)| *known == reason) {
         Some((_, count)) => *count += 1,
@@ -164,7 +167,7 @@ fn machines(count: usize) -> String {
 }
 
 impl Waiting {
-    /// The application, or the role of tasks without one.
+    /// The name of the application, or the name of the role if the tasks have no application.
     #[must_use]
     pub fn name(&self) -> &str {
         match self.application.as_str() {

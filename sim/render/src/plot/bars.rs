@@ -39,13 +39,13 @@ pub struct Stacks {
     pub rows: Vec<Row>,
     /// Decimal places of the values that are shown.
     pub decimals: usize,
-    /// Whether all bars have the same length, so that their parts are percentages.
+    /// Whether all bars are scaled to the same length, so that their parts show percentages.
     pub shares: bool,
     /// The tone of each part. If empty, each part has its own colour.
     pub tones: Vec<Tone>,
 }
 
-/// Whether the part of a bar is good or bad, which decides its colour.
+/// Whether a part of a bar represents something good or bad, which determines its colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tone {
     /// Neither good nor bad.
@@ -158,7 +158,7 @@ fn frame(plot: &Plot, names: &[(String, RGBColor)], rows: &[Row], look: Look) ->
     }
 }
 
-/// Black or white, whichever is easier to read on a colour.
+/// Black or white, whichever is easier to read on the background `color`.
 fn on(color: RGBColor) -> RGBColor {
     let RGBColor(red, green, blue) = color;
     let light = 299 * u32::from(red) + 587 * u32::from(green) + 114 * u32::from(blue);

@@ -180,8 +180,8 @@ impl Curves {
 fn spread(wanted: &[f64], apart: f64, top: f64, bottom: f64) -> Vec<f64> {
     /// Labels that are next to each other without a gap, and are moved together.
     struct Block {
-        /// The sum, over the block's labels, of the block position that would be ideal for each
-        /// label.
+        /// Each label is closest to its wanted position at some position of the block. This is the
+        /// sum of these block positions; the block is placed at their mean.
         sum: f64,
         count: usize,
     }

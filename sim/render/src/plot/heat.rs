@@ -5,8 +5,8 @@ use super::sheet::{INK, MUTED, ON_DARK, ON_LIGHT, Sheet, Side, TEXT, WIDTH, shor
 use crate::table::Cell;
 use plotters::style::RGBColor;
 
-/// The colours for values from 0 to 1. They become darker, so that they can also be distinguished
-/// without colours (after Harrower and Brewer, "ColorBrewer.org", 2003: YlOrBr).
+/// The colours for values from 0 to 1. They get steadily darker, so that they can also be
+/// distinguished in greyscale (after Harrower and Brewer, "ColorBrewer.org", 2003: YlOrBr).
 const RAMP: [RGBColor; 6] = [
     RGBColor(255, 255, 229),
     RGBColor(254, 227, 145),
@@ -86,8 +86,8 @@ impl Heat {
         sheet
     }
 
-    /// Draws the cells of one row. If cells are narrow, neighbours of the same colour are drawn as
-    /// one.
+    /// Draws the cells of one row. If cells are narrow, adjacent cells of the same colour are
+    /// merged into one rectangle.
     fn row(
         &self,
         sheet: &mut Sheet,

@@ -90,7 +90,7 @@ impl Plot {
             .x_label_area_size(44)
             .y_label_area_size((widest * 8 + 20).min(380))
             .build_cartesian_2d((x.0..x.1).log_scale(), -0.5..rows as f64 - 0.5)?;
-        // Bars are centred on whole numbers, the first on top.
+        // Bars are centred on integer coordinates, with the first bar at the top.
         let name = |at: &f64| {
             let row = (at.fract() == 0.0)
                 .then(|| rows.checked_sub(1 + *at as usize))
@@ -135,7 +135,7 @@ impl Plot {
 
 /// The corner in which a legend covers the least of the lines.
 fn emptiest_corner(series: &[Series], x: (f64, f64), y: (f64, f64)) -> SeriesLabelPosition {
-    /// The part of the plot that a legend covers, in width and in height.
+    /// The fractions of the plot's width and height that a legend covers.
     const COVERED: (f64, f64) = (0.4, 0.4);
     /// How many points of each line segment are checked.
     const STEPS: u32 = 20;

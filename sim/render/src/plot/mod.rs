@@ -111,8 +111,8 @@ impl Plot {
         self.draw(&BitMapBackend::new(path, size).into_drawing_area(), sheet)
     }
 
-    /// The size of the plot in pixels, and its marks. There are no marks for plots that the
-    /// `plotters` crate lays out itself.
+    /// Returns the size of the plot in pixels, and its drawing primitives. The sheet is `None` for
+    /// plots that the `plotters` crate lays out itself.
     fn lay_out(&self, narrow: bool) -> ((u32, u32), Option<Sheet>) {
         sheet::register_fonts();
         let sheet = match &self.shape {

@@ -1,4 +1,5 @@
-//! The layout of a plot: marks and their positions, in units of two pixels.
+//! The layout of a plot: drawing primitives (marks) and their positions. One layout unit is two
+//! pixels.
 
 use super::dashes::dashes;
 use super::{Drawn, FONT, Plot};
@@ -100,7 +101,8 @@ struct Tip {
 pub(super) fn register_fonts() {
     static FONTS: Once = Once::new();
     FONTS.call_once(|| {
-        // A second registration of the same bytes would be harmless; failing is a bug.
+        // The font is compiled into the binary, so a failure here is a bug. Registering the same
+        // bytes twice would be harmless.
         assert!(register_font(FONT, FontStyle::Normal, dejavu::sans::regular()).is_ok());
     });
 }
@@ -156,8 +158,8 @@ impl Sheet {
         sheet
     }
 
-    /// As [`Sheet::new`], but for narrow screens: the title has as many lines as it needs. Also
-    /// returns the position below it.
+    /// Like [`Sheet::new`], but for narrow screens: the title is wrapped onto as many lines as it
+    /// needs. Also returns the vertical position below the title.
     pub(super) fn narrow(plot: &Plot) -> (Sheet, f64) {
         let mut sheet = Sheet::empty(NARROW, 0.0);
         let mut top = 0.0;
@@ -443,7 +445,7 @@ pub(super) mod tests {
                 Side::Middle => at.0 - wide / 2.0,
                 Side::Right => at.0 - wide,
             };
-            // Letters are about 0.8 of the font's size high.
+            // The height of a letter is about 0.8 times the font size.
             let own = [left, at.1 - 0.4 * size, left + wide, at.1 + 0.4 * size];
             let inside =
                 own[0] >= 0.0 && own[1] >= 0.0 && own[2] <= sheet.width && own[3] <= sheet.height;

@@ -60,7 +60,8 @@ pub(crate) struct Counts;
 /// A placeholder type for the schema of `agent_order`.
 pub(crate) struct Order;
 
-/// One of these names, alone or as the only key of a map.
+/// The schema of a value that is one of `names`, written either as a string or as the only key of a
+/// map.
 fn named(names: &[&str], value: &Schema) -> Value {
     json!([
         { "enum": names },
@@ -134,7 +135,7 @@ form!(Counts as "Counts", |types| {
     "additionalProperties": false,
 });
 
-/// The comment above a name in the list of counts.
+/// The description of a counter, taken from the comment above its name in `COUNTS`.
 fn meaning(count: &str) -> &'static str {
     let lines = Vec::from_iter(include_str!("../expect.rs").lines().map(str::trim));
     let pair = lines

@@ -14,7 +14,8 @@ use tepui_core::ids::MasterId;
 use tepui_core::model::MasterInfo;
 use tepui_core::{agent, executor, log, master, scheduler};
 
-/// Types with a key for each variant of an enum, and the file in which the variants are explained.
+/// Structs that have one key for each variant of an enum, each with the source file of that enum.
+/// The doc comments of the variants describe the keys.
 const EXPLAINED_IN: [(&str, &str); 4] = [
     ("StepEntry", include_str!("../step.rs")),
     ("MastersEntry", include_str!("../masters.rs")),
@@ -23,7 +24,7 @@ const EXPLAINED_IN: [(&str, &str); 4] = [
 ];
 
 fn schema() -> Value {
-    // Editors support this draft best.
+    // Draft 7 of JSON Schema has the best support in editors.
     let generator = SchemaSettings::draft07().into_generator();
     let mut schema = generator.into_root_schema_for::<Scenario>().to_value();
     let types = &mut schema["definitions"];
@@ -59,7 +60,7 @@ fn add_aliases(types: &mut Value) {
     }
 }
 
-/// The comment of the variant or field that stands for `key`.
+/// Finds the doc comment of the enum variant or field in `source` that corresponds to `key`.
 fn comment_of(key: &str, source: &str) -> String {
     let name = key.replace('_', "");
     let mut comment = Vec::new();
@@ -139,7 +140,7 @@ fn setting(default: Value) -> Value {
     json!({ "properties": Map::from_iter(fields), "additionalProperties": false })
 }
 
-/// Turns comments into plain lines without links to Rust items.
+/// Converts the doc comments in the schema to single lines, without links to Rust items.
 fn tidy(value: &mut Value) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(tidy),

@@ -19,7 +19,7 @@ A setting such as `leading.offer_timeout` is written `leading: { offer_timeout: 
 own keys, such as `instances` and `command`, replace the defaults of the settings that they concern.
 ";
 
-/// One section for each type, in the order in which a reader meets them.
+/// Renders one section for each type, in the order in which the page first links to them.
 pub fn of(schema: &Value) -> String {
     let mut page = Page {
         text: HEAD.into(),

@@ -1,4 +1,5 @@
-//! Compares what is stored about a job with what was acknowledged and with what really ran.
+//! Audits the stored state of a job, by comparing it with the acknowledged requests and with the
+//! processes that really ran.
 
 use super::model::{Model, is_manual};
 use super::processes::CLOCK_ERROR;
@@ -24,7 +25,8 @@ pub(super) struct Moment {
 }
 
 impl Model {
-    /// Audits the job's stored status against this model. `status` must contain only stored state.
+    /// Audits the job's stored status against this model. `status` must not contain changes that
+    /// are not stored yet.
     pub(super) fn audit(&self, status: Option<&JobStatus>, at: Moment) -> Result<(), Broken> {
         let name = &self.job.name;
         let is_right = status.map_or(!self.exists(), |_| !self.is_deleted);
@@ -117,7 +119,8 @@ impl Model {
                 )
             },
         )?;
-        // A job that catches up may be behind while it is busy.
+        // A job that catches up on missed runs may have overdue scheduled times for as long as it
+        // is busy with an earlier run.
         let is_busy = !status.runs().is_empty() || self.has_uncertain_launch;
         let may_wait = self.job.catch_up != CatchUp::Never && is_busy;
         let is_overdue = shown.0.is_some_and(|due| self.window_end(due) < at.now);
@@ -177,8 +180,8 @@ impl Model {
         )
     }
 
-    /// Checks that no scheduled time is given up, or counted as late, before its epsilon has
-    /// passed.
+    /// Checks that no scheduled time is given up, or counted as late, before the job's `epsilon`
+    /// (the allowed start delay) has passed.
     fn audit_epsilon(&self, record: &Record) -> Result<(), Broken> {
         let is_given_up = matches!(
             record.outcome,
@@ -186,8 +189,8 @@ impl Model {
                 | Outcome::Skipped(Skipped::StillRunning | Skipped::Unreachable | Skipped::Past)
         );
         let last = record.last_due.0;
-        // With `CatchUp::One`, a scheduled time is given up only in favour of a later one that is
-        // also late.
+        // With `CatchUp::One`, a scheduled time is given up only when the next scheduled time is
+        // late too. So check the epsilon of that next time.
         let decisive = match self.job.catch_up {
             CatchUp::One => self
                 .index_of(last)
@@ -307,7 +310,8 @@ impl Model {
     }
 }
 
-/// Compares two outcomes, ignoring details, because merged records keep only the latest details.
+/// Compares two outcomes without their details, because a record that merges several results keeps
+/// only the details of the latest.
 fn is_alike(one: &Outcome, other: &Outcome) -> bool {
     match (one, other) {
         (Outcome::Missed(one), Outcome::Missed(other)) => discriminant(one) == discriminant(other),

@@ -26,7 +26,8 @@ pub(crate) struct Settings {
     at: Duration,
     /// The maximum delay until the last job of the burst starts.
     within: Duration,
-    /// How many of the jobs have a pattern of their own as a constraint, which all agents match.
+    /// How many of the jobs have a constraint with a unique regular expression. All agents match
+    /// these constraints.
     patterns: usize,
 }
 
@@ -118,8 +119,9 @@ impl Users for Burst {
         if self.started.len() == self.settings.due {
             let late = late.unwrap_or_default();
             cx.note(|| format!("the last job of the burst starts {late:?} late"));
-            // Report the delay as a probe count, because probes are the only user metrics in the
-            // JSON output, and they only count up by one.
+            // Report the delay by firing a probe once per millisecond. Probes are the only metrics
+            // that simulated users can add to the JSON output, and a probe can only be incremented
+            // by one.
             for _ in 0..late.as_millis() {
                 cx.probe("jobs.burst-late-ms");
             }

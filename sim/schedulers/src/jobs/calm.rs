@@ -10,13 +10,15 @@ use tepui_jobs::{Attempt, Cause, JobStatus};
 
 const MISSED: &str = "jobs.no-run-is-missed";
 
-/// Without faults, an open run makes progress within this time. It exceeds all retry delays.
+/// Without faults, an unfinished run must make progress within this many milliseconds. This is
+/// longer than all retry delays.
 const PROGRESS_WITHIN: i64 = 25_000;
 
 /// How strictly scheduled times are checked.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Demand {
-    /// Whether the time that elections and registrations take counts as calm.
+    /// Whether the time spent on elections and registrations counts as fault-free, so that it does
+    /// not excuse a missed run.
     pub(super) is_strict: bool,
     /// Scheduled times up to this one were affected by a wrong clock.
     pub(super) wrong_clock_until: i64,
@@ -51,7 +53,8 @@ impl Model {
         let is_calm = has_agent && !self.has_uncertain_launch && !self.is_held_up(cx);
         self.calm.sample(cluster.now, is_calm);
         while let Some(due) = series.nth(self.judged) {
-            // Only a leader shows whether an attempt has failed before its process started.
+            // Wait until the window has closed and there is a leader. Only a leader's state shows
+            // whether an attempt failed before its process started.
             if self.window_end(due) >= cluster.now || cx.leader().is_none() {
                 break;
             }
@@ -74,7 +77,7 @@ impl Model {
         let is_going = self.running > 0
             || self.previous_processes(cx).next().is_some()
             || runs.iter().any(|run| run.failures > 0);
-        // Runs that catch up go one at a time, even for concurrent jobs.
+        // Catch-up runs execute one at a time, even if the job allows concurrent runs.
         let is_behind = runs.iter().any(|run| run.cause == Cause::CatchUp);
         is_going && (!self.job.concurrent || is_behind)
     }
@@ -90,7 +93,8 @@ impl Model {
             cx.probe("jobs.started-in-window");
             return Ok(());
         }
-        // An attempt that fails before its process starts is a fault of the agent.
+        // An attempt that failed before its process started is the agent's fault, so it does not
+        // count as a missed run.
         let has_failed = self.status(cx).is_some_and(|status| {
             let mut runs = status.runs().iter().map(|run| (run.due, &run.attempts));
             let mut records = status.history().map(|one| (one.due, &one.attempts));
@@ -139,8 +143,9 @@ impl Model {
         Ok(())
     }
 
-    /// Finds runs without a window that are stuck: retries, rounds, and late or manual runs. Call
-    /// this only when the cluster has been free of faults for a while.
+    /// Finds stuck runs among those that have no start window: retries, runs triggered by parent
+    /// jobs, and late or manual runs. Call this only when the cluster has been free of faults for a
+    /// while.
     pub(super) fn check_progress(&self, cx: &Context<'_>) -> Result<(), Broken> {
         let oldest = self.status(cx).and_then(|status| status.runs().first());
         let Some(due) = oldest.map(|run| run.due.0) else {

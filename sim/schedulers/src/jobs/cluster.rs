@@ -1,12 +1,13 @@
-//! Tracks what the cluster really allowed a scheduler to do: which agents were usable, and when.
+//! Tracks which agents a scheduler could really use, and when.
 
 use super::Context;
 use std::collections::BTreeMap;
 use tepui_core::ids::AgentId;
 
-/// How long a start window must be free of faults for its run to be required, in milliseconds.
+/// A run must start if its start window has a fault-free period of this many milliseconds.
 const CALM: i64 = 10_000;
-/// An agent that is usable for less than this many milliseconds may not have answered any ping.
+/// If an agent is usable for less than this many milliseconds, it may not have answered any ping,
+/// so it still counts as away.
 const RETURN_MIN: i64 = 5_000;
 
 /// The periods in which a condition has held in all samples, oldest first.
@@ -43,7 +44,8 @@ struct Agent {
     hostname: String,
     /// Since when the agent has been usable, if it is.
     usable_since: Option<i64>,
-    /// Since when the agent has not been usable for long enough to answer a ping.
+    /// Since when the agent has been away. A return that is too short to answer a ping does not
+    /// reset this time.
     away_since: Option<i64>,
     /// The latest time at which a master may have marked the agent as unreachable.
     maybe_unreachable: i64,
@@ -54,8 +56,8 @@ struct Agent {
 pub(super) struct Cluster {
     pub(super) now: i64,
     agents: BTreeMap<AgentId, Agent>,
-    /// Whether there is an agent that no fault separates from a majority of the masters and an
-    /// instance. It need not have found the leader yet.
+    /// Whether at least one agent can reach both a majority of the masters and a scheduler
+    /// instance. The agent need not have found the leader yet.
     pub(super) has_agent: bool,
     /// The periods in which `has_agent` was true.
     pub(super) had_agent: Periods,

@@ -18,7 +18,8 @@ pub(super) fn pick<'a, T>(rng: &mut Rng, items: &'a [T]) -> &'a T {
     &items[rng.below(items.len() as u64) as usize]
 }
 
-/// The schedule of a series. The start is written as a local time in the zone.
+/// Builds the trigger for a series of scheduled times. Its start is written as a local time in the
+/// series' zone.
 pub(super) fn trigger(series: Series) -> Trigger {
     let start = format_utc(Wall(series.local_start()));
     let count = series.count.map(|count| count.to_string());
@@ -43,7 +44,7 @@ pub(super) fn zoned(rng: &mut Rng, name: JobName, now: i64) -> Model {
     let today = (now + zone.january) / DAY * DAY + hour * HOUR + minute * MINUTE;
     let first = today + if today > now + zone.january { 0 } else { DAY };
     let weekly = first + rng.below(7).cast_signed() * DAY;
-    // Day 0 was a Thursday.
+    // 1 January 1970 was a Thursday.
     let weekday = (weekly / DAY + 4) % 7;
     let (local, period, line) = match rng.below(8) {
         0 | 1 => (first, Period::Days(1), Some(String::from("* * *"))),
@@ -74,7 +75,7 @@ pub(super) fn zoned(rng: &mut Rng, name: JobName, now: i64) -> Model {
     Model::new(job, Some(series))
 }
 
-/// A job as Jepsen's test of Chronos creates them.
+/// Generates a job like those in Jepsen's test of Chronos.
 pub(super) fn jepsen(rng: &mut Rng, name: JobName, now: i64) -> Model {
     let duration = seconds(rng, 0, 10);
     let epsilon = seconds(rng, 10, 30);
@@ -89,7 +90,7 @@ pub(super) fn jepsen(rng: &mut Rng, name: JobName, now: i64) -> Model {
     Model::new(Job { epsilon, ..job }, Some(series))
 }
 
-/// A job with any of the features. `parents` are the jobs that it may depend on.
+/// Generates a job with a random set of features. `parents` are the jobs that it may depend on.
 pub(super) fn any(
     rng: &mut Rng,
     name: JobName,
@@ -147,7 +148,8 @@ fn time_limit(rng: &mut Rng, one_in: u64) -> Option<Duration> {
     rng.chance(1, one_in).then(|| seconds(rng, 2, 12))
 }
 
-/// Changes what the job's next tasks do. Tasks that run keep what they were launched with.
+/// Changes what the job's future tasks do. Running tasks keep the definition that they were
+/// launched with.
 pub(super) fn revise(rng: &mut Rng, job: &mut Job) {
     job.command = command(rng);
     job.time_limit = time_limit(rng, 2);

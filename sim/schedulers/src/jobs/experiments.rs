@@ -205,7 +205,8 @@ impl Experiment {
     }
 
     fn reschedule(&mut self, before: &JobStatus) -> Result<(), Broken> {
-        // No job has this period, and the start is within every epsilon.
+        // No existing job has this period, so the schedule really changes. Its start is recent
+        // enough to be within any job's epsilon.
         let series = Series {
             zone: UTC,
             start: self.now.wall.0 - 3_001,
@@ -261,7 +262,8 @@ impl Experiment {
             let record = after.history().find(|record| record.id == id);
             let elements = record.and_then(|one| Some(one.attempts.last()?.elements));
             let is_closed = after.runs().iter().all(|run| run.id != id);
-            // Later results may have pushed this one out of the short history.
+            // The record may be missing, because later results may have pushed it out of the short
+            // history.
             is_closed && record.is_none_or(|one| one.outcome == outcome && elements == Some(5))
         })
     }

@@ -8,12 +8,14 @@ use super::{Broken, Context, require};
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_jobs::OnLost;
 
-/// After this time with a usable agent and a leader, a task without a process counts as settled. It
-/// is long enough for one lost update to be resent.
+/// A launch whose task has no process is no longer tracked once its agent has been usable, and a
+/// leader present, for this many milliseconds. That is long enough for one lost update to be
+/// resent.
 const SETTLED_AFTER: i64 = 15_000;
-/// After this time without an answer to a launch, the scheduler must prefer other agents.
+/// If a launch is unanswered for this many milliseconds, the scheduler must prefer other agents.
 const SILENCE_MAX: i64 = 1_000;
-/// After this time, a usable agent is among the offers.
+/// An agent that has been usable for this many milliseconds is assumed to have been offered to the
+/// scheduler.
 const OFFERED_AFTER: i64 = 2_000;
 
 #[derive(Clone, Debug)]
@@ -23,7 +25,8 @@ pub(super) struct Launch {
     pub(super) term: u64,
     /// The [`Model::generation`] of the launched job.
     pub(super) generation: u32,
-    /// Whether the agent was already cut off at the launch, before the master had noticed.
+    /// Whether the agent was already cut off when the task was launched, but the master had not
+    /// noticed that yet.
     pub(super) is_blind: bool,
     /// The latest time at which the scheduler could legitimately assume that the task was running.
     pub(super) open_until: i64,
@@ -59,7 +62,7 @@ impl Model {
         found.map(|(_, launch)| launch)
     }
 
-    /// The running tasks of deleted jobs that had this name.
+    /// The running tasks of deleted jobs that had the same name as this job.
     pub(super) fn previous_processes<'a>(
         &'a self,
         cx: &'a Context<'_>,

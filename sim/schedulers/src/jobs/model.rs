@@ -1,4 +1,5 @@
-//! What the users have recorded about one job. Times are milliseconds since 1970.
+//! The simulated users' model of one job: what they requested and observed. Times are milliseconds
+//! since 1970.
 
 use super::cluster::Periods;
 use super::launches::Launch;
@@ -26,20 +27,21 @@ pub(super) struct Start {
     pub(super) end: Option<(i64, Option<i32>)>,
 }
 
-/// A change that is repeated until it is acknowledged.
+/// A change to a job. It is resent until it is acknowledged.
 #[derive(Clone, Debug)]
 pub(super) enum Change {
     /// Creates, disables or enables the job.
     Switch,
-    /// Posts the model's definition, with this schedule in place of its own. No scheduled time may
-    /// be lost by this.
+    /// Posts the model's definition again, with this schedule in place of its own. The scheduler
+    /// must not lose any scheduled time because of the post.
     Post(Option<Schedule>),
     Delete,
 }
 
 #[derive(Debug)]
 pub(super) struct Model {
-    /// The definition as it was last sent. Its trigger and its rules for runs never change.
+    /// The definition as it was last sent. Updates never change its trigger or the policies for its
+    /// runs.
     pub(super) job: Job,
     /// How many deleted jobs had the same name.
     pub(super) generation: u32,
@@ -55,7 +57,8 @@ pub(super) struct Model {
     pub(super) was_disabled: bool,
     /// The shortest time limit that the job has had.
     pub(super) least_time_limit: Option<Duration>,
-    /// Scheduled times up to this one need not start: the job was new, disabled or killed.
+    /// Scheduled times up to this time are not required to start, because the job was new, disabled
+    /// or killed.
     pub(super) excused_until: i64,
     /// When the latest change was answered.
     pub(super) changed_at: Option<Duration>,
@@ -68,7 +71,8 @@ pub(super) struct Model {
     pub(super) running: usize,
     /// The results that leaders have announced, by the index of the scheduled time.
     pub(super) announced: BTreeMap<u64, Outcome>,
-    /// The unsettled launches of this job, and of deleted ones with its name.
+    /// The launches whose tasks may not have terminated yet, of this job and of deleted jobs with
+    /// the same name.
     pub(super) launches: BTreeMap<TaskId, Launch>,
     /// Whether one of `launches` blocked the job at the latest sample.
     pub(super) has_uncertain_launch: bool,
@@ -110,8 +114,8 @@ impl Model {
         }
     }
 
-    /// Records the generation and the time limit in variables, so that each task shows the
-    /// definition that it was launched with.
+    /// Writes the generation and the time limit into the job's environment variables, so that each
+    /// task shows which definition it was launched from.
     pub(super) fn label(&mut self) {
         let limit = self.job.time_limit.map(|limit| (TIME_LIMIT, millis(limit)));
         let all = limit
@@ -145,7 +149,8 @@ impl Model {
     }
 }
 
-/// The scheduled time and the job's name in `ct:DUE:NUMBER:NAME:ARGUMENTS`.
+/// Extracts the scheduled time and the job's name from a task id of the form
+/// `ct:DUE:NUMBER:NAME:ARGUMENTS`.
 pub(super) fn read_id(task_id: &TaskId) -> Option<(i64, &str)> {
     let parts: Vec<&str> = task_id.as_str().split(':').collect();
     match parts[..] {
@@ -175,7 +180,8 @@ pub(super) fn time_limit_of(task: &TaskInfo) -> Option<i64> {
     variable(&task.command.as_ref()?.environment, TIME_LIMIT)
 }
 
-/// Manual runs have this argument, so that their task ids show it.
+/// The argument of manual runs. It appears in the task id, which lets the checks recognise a manual
+/// run.
 pub(super) const BY_HAND: &str = "; true";
 
 pub(super) fn is_manual(task_id: &TaskId) -> bool {

@@ -38,12 +38,13 @@ pub(crate) struct Settings {
     /// Whether to use the jobs of Jepsen's Chronos test. They are never changed, and slow elections
     /// and registrations do not excuse a missed run.
     jepsen: bool,
-    /// Whether the jobs follow the clocks of zones. They are all created with the first action, so
-    /// the scenario may let the clocks jump through the year after that.
+    /// Whether the jobs are scheduled in time zones. All such jobs are created by the first action,
+    /// so that the scenario can then make the clocks jump through the year.
     zoned: bool,
     /// The mean time between two actions.
     every: Duration,
-    /// The latest time of the last action. The default is when all faults are healed.
+    /// The time after which the owners take no more actions. The default is when all faults are
+    /// healed.
     until: Option<Duration>,
     /// How many jobs are created at most.
     jobs: usize,
@@ -84,7 +85,7 @@ impl Default for Settings {
 enum RequestKind {
     Change,
     Run,
-    /// A kill request, with the newest run that was open when it was sent.
+    /// A kill request, with the id of the newest run that was open when the request was sent.
     Kill(Option<u64>),
 }
 
@@ -102,7 +103,8 @@ pub(crate) struct Owners {
     is_closing: bool,
     /// The latest time that the clock of any leader has shown.
     latest_clock: i64,
-    /// Scheduled times up to this one were affected by a wrong clock; 0 if there was none.
+    /// Scheduled times up to this time were affected by a wrong clock. Zero if no clock has been
+    /// wrong.
     wrong_clock_until: i64,
 }
 
@@ -199,7 +201,8 @@ impl Owners {
             report(cx, check_blind(&launch, earlier, &self.cluster));
         }
         let (model, due) = model_of(&mut self.models, task);
-        // The masters reject the calls of earlier terms.
+        // Check only launches of the current term, because the masters reject the calls of earlier
+        // terms.
         if cx.term() == Some(term) && launch.generation == model.generation {
             report(cx, model.on_launch(task, due, self.latest_clock, cx.now()));
         }
@@ -218,7 +221,8 @@ fn check_killed(cx: &Context<'_>, name: &JobName, newest: Option<u64>) -> Result
     })
 }
 
-/// The latest job with the name in the task's id, and the scheduled time there.
+/// Returns the model of the job that the task id names, and the scheduled time in the id. If a name
+/// was reused, this is the latest job with that name.
 fn model_of<'a>(models: &'a mut BTreeMap<JobName, Model>, task: &TaskInfo) -> (&'a mut Model, i64) {
     let (due, name) = read_id(&task.task_id).expect("ids have Chronos' form");
     (models.get_mut(name).expect("the job was created"), due)
@@ -299,7 +303,8 @@ impl Users for Owners {
                 model.kills.1 -= 1;
                 model.excused_until = model.excused_until.max(cx.wall().0);
             }
-            // The children are deleted in the same round.
+            // The change stays pending and is sent again. If a deletion was refused because the job
+            // has children, these are being deleted at the same time.
             (RequestKind::Change, Err(_) | Ok(Err(Error::HasChildren { .. }))) => {}
             (RequestKind::Change, Ok(Ok(_) | Err(Error::UnknownJob(_)))) => {
                 if !matches!(model.pending.take(), Some(Change::Post(_))) {
@@ -308,8 +313,8 @@ impl Users for Owners {
                 model.is_deleted = is_delete;
                 model.changed_at = Some(cx.now());
                 model.created.get_or_insert(cx.wall().0);
-                // Sometimes force a failover here: the next leader must complete whatever the
-                // change has left to do.
+                // Sometimes force a failover right after a change, to check that the next leader
+                // completes any work that the change has left.
                 if !self.settings.jepsen && self.healed.is_none() && self.rng.chance(1, 8) {
                     cx.abdicate();
                 }

@@ -9,7 +9,7 @@ use tepui_core::model::TaskInfo;
 use tepui_jobs::{Attempt, CatchUp, Ending, OnLost, Output};
 use tepui_sim::replicated::Process;
 
-/// How far the clocks of leaders may be wrong without a fault.
+/// The largest error of a leader's clock in a run without clock faults, in milliseconds.
 pub(super) const CLOCK_ERROR: i64 = 500;
 
 /// Checks that an attempt is reported as finished only after its process has exited, whether or not
@@ -29,7 +29,7 @@ pub(super) fn check_ended(cx: &Context<'_>, output: &Output) -> Result<(), Broke
 }
 
 impl Model {
-    /// Whether the task stands for a scheduled time of the schedule.
+    /// Whether the task was started by the job's schedule, and not manually or by a parent job.
     fn is_scheduled(&self, task_id: &TaskId) -> bool {
         self.series.is_some() && !is_manual(task_id)
     }
@@ -50,7 +50,9 @@ impl Model {
             "jobs.starts-when-due",
             || format!("{id} is launched at {}, but is not due", time(latest_clock)),
         )?;
-        // A launch and a later change may be stored together. Then both are released at once.
+        // A launch and a later change may be stored together, and then the launch is sent at the
+        // same instant as the response to the change. Such a launch may still use the previous
+        // definition.
         let is_settled = self.pending.is_none() && self.changed_at != Some(now);
         let is_off = is_settled && (self.job.disabled || self.is_deleted);
         require(!is_off, "jobs.definition-is-obeyed", || {
@@ -153,7 +155,8 @@ impl Model {
         let next = || self.series?.nth(self.index_of(due)? + 1);
         let limit = match job.catch_up {
             CatchUp::Never => Some(self.window_end(due)),
-            // Only the latest missed scheduled time runs late.
+            // Only the latest missed scheduled time is caught up, so a run may start until the next
+            // scheduled time is missed too.
             CatchUp::One => next().map(|next| self.window_end(next)),
             CatchUp::All => None,
         };
@@ -189,7 +192,8 @@ impl Model {
         Ok(())
     }
 
-    /// Checks the time `at` of a retry that is announced at `now`, by the same leader's clock.
+    /// Checks the time `at` for which a retry is planned. `now` is when the retry was announced.
+    /// Both times are from the same leader's clock.
     pub(super) fn on_retry(&self, attempt: &Attempt, at: i64, now: i64) -> Result<(), Broken> {
         let is_lost = attempt
             .end

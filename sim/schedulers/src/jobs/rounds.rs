@@ -1,5 +1,5 @@
-//! Checks that no round is lost, by comparing the runs of a child job with the results of its
-//! parents.
+//! Checks that no round is lost. A round is one run of a child job, triggered by one completion of
+//! each of its parents. The check compares the child's runs with the parents' results.
 
 use super::model::Model;
 use super::{Broken, require, words};
@@ -60,8 +60,8 @@ pub(super) fn audit(model: &Model, jobs: &Jobs) -> Result<(), Broken> {
                 let times = words::times(times);
                 format!("{name} ran at {rounds}, but a parent ended at {times}")
             })?;
-            // Simultaneous rounds get consecutive scheduled times, of which only the first is the
-            // real time.
+            // Rounds that are triggered simultaneously get scheduled times 1 ms apart. Only the
+            // first of these times is the real trigger time.
             if *round != latest + 1 {
                 before = *round;
             }
@@ -78,7 +78,8 @@ pub(super) fn audit(model: &Model, jobs: &Jobs) -> Result<(), Broken> {
         .all(|times| times.last().is_some_and(|at| *at > since));
     let is_idle = status.runs().is_empty() && model.running == 0;
     let is_forgotten = !ends.is_empty() && is_complete && is_idle && !may_wait;
-    // A task that was given up and then returned blocks the job until it is killed.
+    // If the scheduler gave up a task and its agent later returns, the task blocks the job until it
+    // is killed.
     let is_held_up = || {
         let suffix = format!(":{name}:");
         let tasks = tepui_core::scheduler::replicated::Replicated::tasks(jobs);

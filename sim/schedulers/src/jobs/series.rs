@@ -14,9 +14,9 @@ const MONTH_DAYS: [i64; 12] = [31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Zone {
     pub(super) name: &'static str,
-    /// The offset in January.
+    /// The UTC offset in January.
     pub(super) january: i64,
-    /// The offset between the two instants of `changes`.
+    /// The UTC offset between the two instants of `changes`.
     pub(super) july: i64,
     pub(super) changes: [i64; 2],
 }
@@ -33,8 +33,8 @@ pub(super) const ZONES: [Zone; 6] = [
 ];
 
 impl Zone {
-    /// Creates a zone. The offsets are in minutes. Each change is a number of days and minutes
-    /// after [`NEW_YEAR`].
+    /// Creates a zone. The offsets are in minutes. Each clock change is given as a number of days
+    /// and minutes after [`NEW_YEAR`].
     const fn new(name: &'static str, offsets: [i64; 2], changes: [(i64, i64); 2]) -> Zone {
         let [first, second] = changes;
         Zone {
@@ -69,7 +69,7 @@ impl Zone {
     }
 }
 
-/// The distance between two scheduled times.
+/// The interval between two scheduled times.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Period {
     /// A number of milliseconds of elapsed time.

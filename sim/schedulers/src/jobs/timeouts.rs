@@ -21,10 +21,12 @@ const SLACK: Duration = Duration::from_millis(1_200);
 const KILLED_AFTER: Duration = Duration::from_secs(2);
 /// An attempt on an unreachable agent ends this long after its time limit.
 const GIVEN_UP_AFTER: Duration = Duration::from_secs(10);
-/// A task without a run is killed within this time, once its agent and the leader are connected.
+/// A task that belongs to no run must be killed within this time, once its agent and the leader are
+/// connected.
 const RECONCILED_AFTER: Duration = Duration::from_secs(20);
 
-/// The observed timestamps of one leader. Reset it to the default for each new leader.
+/// The times at which events were observed during the current leader's term. Reset this to the
+/// default for each new leader.
 #[derive(Debug, Default)]
 pub(super) struct Timeouts {
     pub(super) tenure: Tenure,
@@ -42,7 +44,7 @@ fn has_task(jobs: &Jobs, status: &JobStatus) -> bool {
 }
 
 impl Timeouts {
-    /// Called when the leader sends a kill. `model` belongs to the job in the task's id.
+    /// Called when the leader sends a kill. `model` is the model of the job that the task id names.
     pub(super) fn on_kill(
         &mut self,
         cx: &Context<'_>,
@@ -63,7 +65,7 @@ impl Timeouts {
         )
     }
 
-    /// Checks that no timeout is overdue. Call this when [`Tenure::on_step`] allows it.
+    /// Checks that no timeout is overdue. Call this only when [`Tenure::on_step`] returns `true`.
     pub(super) fn none_is_late(
         &mut self,
         cx: &Context<'_>,
@@ -121,8 +123,8 @@ impl Timeouts {
         })
     }
 
-    /// Checks that tasks without a run are killed. Commands exit on their own, so a missing kill
-    /// would otherwise go unnoticed.
+    /// Checks that tasks that belong to no run are killed. Commands eventually exit on their own,
+    /// so a missing kill would otherwise go unnoticed.
     fn unwanted_tasks_are_killed(
         &mut self,
         cx: &Context<'_>,

@@ -44,7 +44,7 @@ pub(super) fn record(record: &Record) -> String {
     format!("{due}: {}", record.outcome)
 }
 
-/// The parts of a job that decide when it runs.
+/// Formats the fields of a job that decide when it runs.
 pub(super) fn job(job: &Job) -> String {
     let trigger = match &job.trigger {
         Trigger::Schedule(schedule) => format!("{} {}", schedule.text(), schedule.zone()),

@@ -1,4 +1,4 @@
-//! The ledger's users, and their checks.
+//! The simulated users of the ledger scheduler, and the checks of its invariants.
 
 use super::logic::{Ledger, RECEIPTS_KEPT, Request, task_key};
 use serde::{Deserialize, Serialize};
@@ -20,11 +20,11 @@ pub(crate) struct Settings {
     large_one_in: u64,
     /// The size of an attachment.
     large_bytes: usize,
-    /// One burst in this many ends with an abdication; zero for never.
+    /// One burst in this many ends with the leader stepping down; zero for never.
     abdicate_one_in: u64,
     /// The longest allowed time between two answered transfers.
     pause_max: Option<Duration>,
-    /// The latest allowed term.
+    /// The highest term number that the run may reach.
     term_max: Option<u64>,
 }
 
@@ -48,7 +48,8 @@ enum Open {
     Transfer {
         token: u64,
     },
-    /// A read, and the highest number of an answered transfer when it was sent.
+    /// A read of the transfer count. It must return at least the highest transfer number that had
+    /// been acknowledged when the read was sent.
     Count {
         at_least: u64,
     },
@@ -116,7 +117,7 @@ impl Customers {
         }
     }
 
-    /// Compares the state of a leader with the answers so far.
+    /// Checks the leader's state against all responses that the users have received so far.
     fn audit(&self, ledger: &Ledger) -> Result<(), (&'static str, String)> {
         let count = ledger.count();
         let receipts = ledger.receipts();
@@ -208,7 +209,8 @@ impl Users for Customers {
 
     fn on_process_start(&mut self, cx: &mut Context<'_, Ledger>, process: &Process) {
         let id = &process.task.task_id;
-        // After a teardown, the next framework is allowed to drop the tasks that were in flight.
+        // After a teardown, the next framework may forget tasks whose launch was in flight, so
+        // check only the tasks of the current framework.
         let is_current = cx.framework_id() == Some(&process.framework_id);
         let is_missing = |stored: &BTreeMap<_, _>| !stored.contains_key(&task_key(id));
         if is_current && cx.stored().is_some_and(is_missing) {

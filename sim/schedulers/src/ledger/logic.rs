@@ -14,7 +14,8 @@ use tepui_sim::author::{
 /// How many tasks run at a time.
 const TASKS: usize = 2;
 
-/// How many transfers are kept, so that the state does not grow with the length of a run.
+/// How many receipts of transfers are kept, so that the state does not grow with the length of a
+/// run.
 pub(super) const RECEIPTS_KEPT: u64 = 4_096;
 
 /// What customers request.
@@ -26,12 +27,13 @@ pub(crate) enum Request {
         token: u64,
         from: u64,
         to: u64,
-        /// The size of an attachment that is stored between the two accounts.
+        /// The size of a filler entry, in bytes. It is written between the updates of the two
+        /// accounts, to make the step large.
         attachment: usize,
     },
     /// Reads the number of transfers.
     Count,
-    /// Starts no more tasks.
+    /// Stops the ledger from starting further tasks.
     Close,
 }
 
@@ -52,7 +54,7 @@ pub(crate) struct Ledger {
     is_closed: bool,
 }
 
-/// The key of a task's intent.
+/// The store key under which the intent to launch a task is recorded.
 pub(super) fn task_key(task_id: &TaskId) -> String {
     format!("task/{task_id}")
 }
@@ -172,8 +174,9 @@ impl Replicated for Ledger {
                     let value = wire::encode(&(account, *total));
                     step.put(format!("{side}/{account}"), value);
                 }
-                // This key sorts between the keys of the two accounts, so their writes end up in
-                // different parts of the step.
+                // This key sorts between the keys of the two accounts. If a large step is split
+                // into parts, the two account updates end up in different parts, which tests
+                // atomicity.
                 step.put("s-attachment".into(), vec![0; attachment]);
                 self.receipts.insert(self.count, token);
                 let receipt = wire::encode(&(self.count, token));

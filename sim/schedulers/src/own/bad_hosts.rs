@@ -7,7 +7,7 @@ use tepui_sim::replicated::{Process, Program};
 
 const FAILS_AFTER: Duration = Duration::from_millis(100);
 
-/// Until when new processes fail on each host.
+/// For each host, the time until which new processes fail on it.
 #[derive(Debug, Default)]
 pub(super) struct BadHosts(BTreeMap<NodeIndex, Duration>);
 
@@ -19,7 +19,7 @@ impl BadHosts {
         }
     }
 
-    /// Changes the program of a process that starts now.
+    /// Makes the program of a starting process fail if its host is affected by the fault.
     pub fn apply(&self, process: &Process, program: &mut Program) {
         let until = self.0.get(&process.host);
         if until.is_some_and(|until| process.started < *until) {

@@ -40,9 +40,9 @@ pub struct JobScript {
     pub secrets: SecretVersions,
     /// The hints that the API would return about settings that have no effect.
     pub hints: Vec<String>,
-    /// How long after each scheduled time a run must have started.
+    /// For each job, the maximum delay between a scheduled time and the start of its run.
     pub on_time: BTreeMap<JobName, Duration>,
-    /// The jobs of which two processes must never run at the same time.
+    /// The jobs that must never have two processes running at the same time.
     pub no_overlap: BTreeSet<JobName>,
 }
 
@@ -64,7 +64,7 @@ impl Default for JobSettings {
 }
 
 impl JobSettings {
-    /// The scheduler with these settings, and the users who follow `script`.
+    /// Builds the scheduler with these settings, together with simulated users who follow `script`.
     #[must_use]
     pub fn logic(mut self, script: JobScript) -> ReplicatedLogic {
         self.script = Arc::new(script);
@@ -75,14 +75,15 @@ impl JobSettings {
 #[derive(Debug)]
 enum Due {
     Start,
-    /// The window of the next scheduled time in [`Window::next`] may have ended.
+    /// The start window of the job's next scheduled time ([`Window::next`]) may have closed.
     Window(JobName),
 }
 
 /// The state of one `on_time` assertion.
 #[derive(Debug, Default)]
 struct Window {
-    /// The job as it was when it was last posted. Its calendar has the scheduled times.
+    /// The job's status when it was last posted. The scheduled times are computed from its
+    /// calendar.
     posted: Option<Arc<JobStatus>>,
     /// The first scheduled time that was not checked.
     next: Option<Wall>,
@@ -111,13 +112,14 @@ struct JobUsers {
     counts: BTreeMap<&'static str, u64>,
 }
 
-/// The scheduled time and the job in `ct:DUE:NUMBER:NAME:ARGUMENTS`.
+/// Extracts the scheduled time and the job's name from a task id of the form
+/// `ct:DUE:NUMBER:NAME:ARGUMENTS`.
 fn run_of(task_id: &TaskId) -> Option<(Wall, &str)> {
     let mut parts = task_id.as_str().split(':');
     Some((Wall(parts.nth(1)?.parse().ok()?), parts.nth(1)?))
 }
 
-/// What the scheduler says about a scheduled time that has not started.
+/// The scheduler's explanation of why the run for a scheduled time has not started.
 fn why(cx: &Context<'_>, name: &str, due: Wall) -> String {
     let Some((leader, status)) = cx.leader().and_then(|all| Some((all, all.job(name)?))) else {
         return "the scheduler has no leader".into();
@@ -147,7 +149,7 @@ impl JobUsers {
         self.requests.push(cx, names, Request::Post(posts));
     }
 
-    /// Takes the scheduled times from the job that was just posted.
+    /// Starts watching the scheduled times of a job that was just posted.
     fn watch(&mut self, cx: &mut Context<'_>, status: &Arc<JobStatus>) {
         let name = &status.job().name;
         let Some(window) = self.windows.get_mut(name) else {
@@ -155,7 +157,8 @@ impl JobUsers {
         };
         let open = status.runs().iter().filter(|run| run.cause.is_scheduled());
         let first = open.map(|run| run.due).chain(status.next_run()).next();
-        // A scheduled time of the earlier definition is still checked, if it has passed.
+        // If a scheduled time of the previous definition has already passed, it must still be
+        // checked.
         let earlier = window.next.filter(|due| *due <= cx.wall());
         let is_first = window.posted.replace(Arc::clone(status)).is_none();
         window.later.clear();
@@ -186,8 +189,8 @@ impl JobUsers {
                 window.first_miss.get_or_insert((cx.now(), found));
             }
             if window.later.is_empty() {
-                // The calendar can only be iterated from the time of the post, so double the batch
-                // size each time.
+                // The calendar can only be iterated from the time of the post. Double the batch
+                // size each time, to avoid quadratic work.
                 let all = window.posted.iter().flat_map(|status| status.next_runs());
                 let batch = (window.kept + window.missed) as usize;
                 window.later = all.filter(|next| *next > due).take(batch).collect();
@@ -238,14 +241,16 @@ impl Users for JobUsers {
     }
 
     fn on_answer(&mut self, cx: &mut Context<'_>, id: u64, result: Result<Answer, Failure>) {
-        // Without a leader the scheduled times cannot be read, so the post is repeated.
+        // The job's scheduled times are read from the leader. If there is no leader any more, treat
+        // the outcome as unknown, so that the post is retried.
         let result = result.and_then(|one| cx.leader().map(|_| one).ok_or(Failure::UnknownOutcome));
         let Some(answered) = self.requests.on_answer(cx, id, result) else {
             return;
         };
         let answer = answered.answer;
         let answer = answer.and_then(|answer| answer.map_err(|error| error.to_string()));
-        // The report of an asynchronous job has no label. Its run may have ended before.
+        // Only a refused post is a failure. A request without a label reports the result of an
+        // asynchronous job, and may be refused because the run has already ended.
         if let (Err(why), Some(name)) = (answer, answered.label.first()) {
             self.refused.get_or_insert(Finding {
                 demand: format!("deploy {name}"),

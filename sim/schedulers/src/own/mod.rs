@@ -25,7 +25,8 @@ use tepui_sim::scenario::Behaviour;
 
 const HEALTHY_AFTER: Duration = Duration::from_secs(1);
 
-/// Draws the behaviour of one process. `script` is its command, if the simulator can interpret it.
+/// Draws the behaviour of one process. `script` is the process's command, if the simulator can
+/// interpret it.
 fn program(how: &Behaviour, script: Option<Script>, process: &Process, rng: &mut Rng) -> Program {
     let start = process.started + process.delay;
     let exit = match how.runs_for {
@@ -63,7 +64,7 @@ fn describe(info: &mut FrameworkInfo) {
     info.capabilities.reservation_refinement = true;
 }
 
-/// The action for each scheduled wake-up, by its token.
+/// Maps the token of each scheduled wake-up to the action that is due then.
 #[derive(Debug)]
 struct Agenda<T> {
     last: u64,

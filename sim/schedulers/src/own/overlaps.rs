@@ -9,7 +9,7 @@ use tepui_sim::replicated::{Finding, Process};
 
 #[derive(Debug, Default)]
 struct Watched {
-    /// The host of each process that runs.
+    /// For each running process, its host.
     running: BTreeMap<TaskId, String>,
     starts: u64,
     first_overlap: Option<(Duration, String)>,

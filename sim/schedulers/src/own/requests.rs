@@ -1,11 +1,11 @@
-//! Sends requests in order, and repeats each until a leader has answered it.
+//! Sends requests in order, and retries each until a leader has answered it.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 use tepui_core::scheduler::replicated::{Failure, Replicated};
 use tepui_sim::replicated::Context;
 
-/// The token of the wake at which [`Requests::send`] must be called again.
+/// The token of the wake-up at which [`Requests::send`] must be called again.
 pub(super) const RETRY: u64 = u64::MAX;
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 
@@ -52,8 +52,8 @@ impl<L: Replicated, T> Requests<L, T> {
         let Some((_, request)) = self.waiting.front() else {
             return;
         };
-        // Address the current term, because a deposed leader that is paused would block this
-        // request and all later ones.
+        // Send only to the leader of the current term. Otherwise the request could go to a deposed
+        // leader that is paused, which would block this request and all later ones.
         if cx.is_subscribed()
             && let Some(term) = cx.term()
         {

@@ -15,11 +15,11 @@ const PORTS: &str = "services.ports-are-exclusive";
 pub(super) struct Acknowledged {
     apps: BTreeMap<PathId, Arc<Definition>>,
     version: Version,
-    /// Whether a change may be stored that was not acknowledged.
+    /// Whether the scheduler may have stored a change that was never acknowledged.
     pub is_uncertain: bool,
 }
 
-/// The fields that users set, without those that the scheduler fills in.
+/// The fields of an app that users set, excluding the fields that the scheduler fills in.
 fn essence(app: &App) -> impl PartialEq {
     (
         app.instances,
@@ -73,7 +73,8 @@ impl Acknowledged {
     /// Records a stored deployment. This is needed for automatic rollbacks, which no response
     /// reports.
     pub fn on_stored(&mut self, deployment: &Deployment) {
-        // A later leader may have shown the change before its answer arrived.
+        // Ignore a deployment that is already recorded. A later leader may have shown the change
+        // before its response arrived.
         if deployment.version > self.version {
             self.version = deployment.version;
             for app in &deployment.apps {
@@ -85,8 +86,8 @@ impl Acknowledged {
         }
     }
 
-    /// Compares the acknowledged changes with the leader's state. Call this only while all its
-    /// writes are stored.
+    /// Compares the acknowledged changes with the leader's state. Call this only while all of the
+    /// leader's writes are stored.
     pub fn compare(&mut self, leader: &Services, is_request_open: bool) -> Verdict {
         let root = leader.group(&PathId::root()).expect("the root exists");
         let views = leader.apps(&PathId::root()).into_iter();

@@ -15,7 +15,8 @@ use tepui_workload::{
     Constraint, Container, ContainerKind, PersistentVolume, Volume, VolumeSource,
 };
 
-/// The app ids. `db` has volumes, `solo` never runs twice, and `logs` runs on every agent.
+/// The app ids. `db` has volumes, `solo` never has two running tasks, and `logs` runs on every
+/// agent.
 pub(super) const IDS: [&str; 7] = [
     "/web",
     "/shop/db",
@@ -227,7 +228,7 @@ pub(super) fn rebuild(app: &mut App, build: u64, behaviour: Behaviour, rng: &mut
         let choices: [&[&str]; 7] = [
             &["rack", "MAX_PER", "2"],
             &["rack", "GROUP_BY"],
-            // There are only two racks.
+            // This constraint expects three racks, although there are only two.
             &["rack", "GROUP_BY", "3"],
             &["rack", "LIKE", "a"],
             &["rack", "UNLIKE", "a"],

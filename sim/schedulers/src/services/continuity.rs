@@ -14,7 +14,8 @@ use tepui_core::scheduler::replicated::{Replicated, Step};
 use tepui_core::time::Now;
 use tepui_services::{AppView, Config, PathId, Services};
 
-/// A backoff is stored in wall time, and the leader's monotonic clock may drift from that.
+/// The tolerance for comparing backoffs. A backoff is stored in wall clock time, from which the
+/// leader's monotonic clock may drift.
 const DRIFT_MAX: Duration = Duration::from_millis(100);
 
 /// Compares the leader with a restored scheduler. `is_clock_right` means that no leader's wall
@@ -43,7 +44,8 @@ pub(super) fn check(
         config,
         now,
     };
-    // The queue and the rollouts are computed in the first step.
+    // Run one step, because a restored scheduler computes its queue and its rollouts in its first
+    // step.
     next.step(|services, step| services.on_tick(now, step));
     compare_waits(live, &next.services, now, is_clock_right).map_err(continues)?;
     if rng.chance(1, 12) {
@@ -66,7 +68,8 @@ pub(super) fn check_attention(cx: &Context<'_>, tenure: &Tenure) -> Verdict {
 }
 
 /// Checks that an idle leader makes no decision when a reconciliation forces it to examine all
-/// apps. A decision would mean that it has missed an event, or lacks a timer.
+/// apps. A decision would mean that the leader should have acted earlier, but missed an event or
+/// failed to set a timer.
 pub(super) fn nothing_is_overlooked(live: &Services, now: Now) -> Result<(), String> {
     let Some(framework_id) = live.framework_id() else {
         return Ok(());
@@ -74,7 +77,8 @@ pub(super) fn nothing_is_overlooked(live: &Services, now: Now) -> Result<(), Str
     if live.deadline().is_some_and(|at| at <= now.mono) {
         return Ok(());
     }
-    // A deployment of an app on every agent is examined only once a second.
+    // Skip the check while an `every_agent` app is being deployed. The scheduler examines such a
+    // deployment only once per second, so a decision may legitimately be pending.
     let is_polled = |view: &AppView| view.definition.app.every_agent && view.deployment.is_some();
     if live.apps(&PathId::root()).iter().any(is_polled) {
         return Ok(());
@@ -126,7 +130,8 @@ fn compare_waits(
                 "{id} is delayed for {one:?}, and after a failover for {other:?}"
             ));
         }
-        // Moves are not stored, and a canary that must move does not count.
+        // Skip the comparison while a task is being moved. The live leader does not count a moving
+        // canary, but a restored leader does, because moves are not stored.
         let is_moving = view.tasks.values().any(|task| task.is_evacuating);
         if !is_moving
             && let Some(one) = live.rollout(now, id)

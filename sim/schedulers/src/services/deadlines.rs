@@ -20,26 +20,26 @@ const CRASHES_MAX: usize = 3;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Standing {
     phase: Phase,
-    /// The number of ready tasks that the deployment does not replace.
+    /// The number of ready tasks that the deployment is not going to replace.
     serving: usize,
     moving: usize,
     instances: u32,
 }
 
-/// One app during its step of a deployment.
+/// The tracked state of one app while the deployment step that changes it is running.
 #[derive(Debug)]
 struct Watch {
     deployment: DeploymentId,
     rules: Rollout,
     is_upgrade: bool,
-    /// Whether only this app's own progress can fail the deployment.
+    /// Whether the deployment can fail only because of this app's lack of progress.
     is_plain: bool,
     standing: Option<Standing>,
     changed_at: Time,
     phase_since: Time,
     most_serving: usize,
     progress_at: Time,
-    /// How often a new task has terminated or stopped being ready.
+    /// How many times a new task has terminated or stopped being ready.
     losses: usize,
     /// How many new tasks have crashed while they were ready, since the last pause or promotion.
     crashes: usize,
@@ -191,8 +191,8 @@ impl Deadlines {
         Ok(())
     }
 
-    /// Checks that no deadline or promotion is overdue. Call this when [`Tenure::on_step`] allows
-    /// it. `min_uptime` is the scheduler's default.
+    /// Checks that no deadline or promotion is overdue. Call this only when [`Tenure::on_step`]
+    /// returns `true`. `min_uptime` is the scheduler's default.
     pub fn none_is_late(
         &self,
         now: Now,

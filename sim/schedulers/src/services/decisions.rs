@@ -109,7 +109,8 @@ impl Decisions {
         let mut before = std::mem::take(&mut self.seen);
         for view in views {
             let id = view.definition.app.id.clone();
-            // The tasks of a removed app were killed while it was not listed.
+            // `earlier` is empty for an app that was removed and has reappeared. Its previous tasks
+            // were killed while it was not listed.
             let earlier = before.remove(&id).unwrap_or_default();
             if !Arc::ptr_eq(&earlier, &view.tasks) {
                 let verdict = self.timeouts.on_tasks(now, &view, &earlier);
@@ -260,8 +261,8 @@ fn announce(cx: &mut Context<'_>, task: &Task, truth: &mut Truth) {
     });
 }
 
-/// Whether a task is launched alongside a task of another build, or by a rolling update of only its
-/// app.
+/// Whether the task replaces another one: either a task of another build is still alive, or the
+/// launch is part of a rolling update that changes only this app.
 fn is_replacement(task: &Task, view: &AppView, alone: Option<&DeploymentView>) -> bool {
     let build = build_of(&task.definition.app);
     let is_other = |other: &Arc<Task>| is_alive(other) && build_of(&other.definition.app) != build;

@@ -1,12 +1,12 @@
-//! Checks bounds for the launch backoff, based on when processes exited. Only valid in a run
-//! without faults.
+//! Checks the lower and upper bounds of the launch backoff, which are computed from the times at
+//! which processes exited. This is only valid in a run without faults.
 
 use super::Verdict;
 use super::truth::Life;
 use std::time::Duration;
 use tepui_services::{Backoff, Version};
 
-/// The scheduler compares times in whole milliseconds.
+/// The tolerance for rounding, because the scheduler compares times in whole milliseconds.
 const RESOLUTION: Duration = Duration::from_millis(2);
 
 /// The consecutive failures of one app.
@@ -17,7 +17,7 @@ pub(super) struct Streak {
     config: Version,
     /// When a task last exited on its own, whether or not that counts as a failure.
     ended_at: Option<Duration>,
-    /// When the last failure that counts was reported, and the delay after it.
+    /// When the last failure that increases the backoff was reported, and the resulting delay.
     delay: Option<(Duration, Duration)>,
     /// The configuration that tasks are launched from, and how many of its tasks have exited on
     /// their own.
@@ -38,7 +38,8 @@ impl Streak {
     /// a failure. Returns whether the delay has grown.
     pub fn on_end(&mut self, life: &Life, backoff: Option<Backoff>, now: Duration) -> bool {
         self.active.1 += 1;
-        // Tasks that fail together count once.
+        // Tasks that fail together count as one failure. The delay grows only if this task was
+        // launched after the previous exit.
         let previous = self.ended_at.replace(now);
         let is_retry = previous.is_none_or(|at| life.launched_at > at + RESOLUTION);
         if !is_retry || life.ended_at.is_none() {
@@ -91,7 +92,7 @@ impl Streak {
 
     pub fn on_launch(&self, now: Duration) -> Verdict {
         match self.delay {
-            // The leader's clock may drift.
+            // Allow 1% of drift in the leader's clock.
             Some((at, delay)) if now - at < delay.mul_f64(0.99) => {
                 let found = format!(
                     "a launch follows {:?} after a failure; its backoff is {delay:?}",

@@ -29,12 +29,12 @@ struct Snapshot {
 pub(super) struct Effects {
     /// The state before the request, or `None` if the leader had writes that were not stored yet.
     before: Option<Snapshot>,
-    /// The apps at the versions of the root group that users have seen.
+    /// For each version of the root group that users have seen, the apps that it contained.
     roots: BTreeMap<Version, Apps>,
     versions: BTreeMap<(PathId, Version), Arc<App>>,
 }
 
-/// The fields that users set, without those that the scheduler fills in.
+/// The fields of an app that users set, excluding the fields that the scheduler fills in.
 fn settings(app: &App) -> impl PartialEq + std::fmt::Debug {
     (
         (app.instances, &app.env, &app.labels, &app.cmd, app.cpus),
@@ -72,7 +72,8 @@ impl Snapshot {
         tasks.filter(|task| is_selected(selection, task))
     }
 
-    /// Checks that each changed app has one more version, and keeps its newest versions.
+    /// Checks that each changed app has gained one version, and that its most recent earlier
+    /// versions are kept.
     fn versions_follow(&self, leader: &Services, changed: &Changed) -> Verdict {
         for app in &changed.deployment.apps {
             let (Some(after), id) = (&app.after, &app.id) else {
@@ -176,7 +177,8 @@ impl Effects {
                 let obeys = deployment(id.clone()).is_none_or(|one| one.is_paused == is_paused);
                 require(obeys, || format!("deployment {id} ignores {control:?}"))
             }
-            // A new leader forgets moves.
+            // Check a move only within the same term, because moves are not stored and a new leader
+            // has no record of them.
             (Request::Move(moves), Ok(_)) if is_same_term => {
                 let mut tasks = moves.iter().filter_map(|(id, _)| leader.task(id));
                 require(tasks.all(|task| task.is_evacuating), || {
@@ -207,7 +209,8 @@ impl Effects {
             true => vec![before.version],
             false => vec![plan.version, before.version],
         };
-        // A rollback, or a restart for a secret, may have happened in between.
+        // Skip the check if another change, such as an automatic rollback or a restart for a
+        // secret, has happened in between.
         if !versions.starts_with(&expected_versions) {
             return Ok(());
         }
@@ -247,7 +250,7 @@ impl Effects {
         Ok(())
     }
 
-    /// Changes `apps` as the request describes. `None` if users cannot know the result.
+    /// Applies the requested change to `apps`. Returns `None` if users cannot predict the result.
     fn apply(
         &self,
         leader: &Services,
@@ -276,7 +279,8 @@ impl Effects {
             Change::Restart(_) => {}
             Change::KillAndScale(selection) => {
                 for task in before.selected(selection).filter(|one| one.kill.is_none()) {
-                    // The scheduler may have killed the task itself before the request arrived.
+                    // The scheduler may have killed the task for its own reasons before the request
+                    // arrived. The instance count cannot be predicted then.
                     let is_settled = before.deployments.is_empty() && task.is_ready();
                     if !is_settled || leader.task(&task.id)?.kill != Some(KillCause::Scaled) {
                         return None;

@@ -1,5 +1,5 @@
-//! Checks that a subscriber to the events sees the same state as a client that reads it. This
-//! requires a leader without faults, because events may be lost at the end of a term.
+//! Checks that a subscriber to the event stream sees the same state as a client that queries the
+//! leader. This requires a leader without faults, because events may be lost at the end of a term.
 
 use super::Verdict;
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,7 +49,8 @@ impl Subscriber {
         }
         self.states.retain(|_, state| !state.is_over());
         for (id, state) in &self.states {
-            // The last event of a task that the scheduler has given up reports it as unreachable.
+            // An unreachable task need not be listed any more: when the scheduler gives a task up,
+            // the last event about it reports it as unreachable.
             if *state != TaskState::Unreachable && leader.task(id).is_none() {
                 return Err((PROMISE, format!("{id} has ended without an event")));
             }

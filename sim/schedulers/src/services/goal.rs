@@ -10,15 +10,15 @@ use tepui_core::time::{Now, Time};
 use tepui_services::{AppView, PathId, Services};
 use tepui_workload::Agent;
 
-/// What differs between the definitions and the processes that really run.
+/// Describes a difference between the app definitions and the processes that really run.
 pub(super) fn difference(cx: &Context<'_>, leader: &Services) -> Option<String> {
     let agents = cx.connected_agents().len();
     let mut owned = BTreeSet::new();
     for view in leader.apps(&PathId::root()) {
         if let Some(found) = app_difference(cx, &view, agents) {
             let id = &view.definition.app.id;
-            // The leader's monotonic clock is not visible here. Use its maximum, at which every
-            // backoff has expired.
+            // The leader's monotonic clock is not accessible here. Use the largest possible time,
+            // at which every backoff has expired.
             let now = Now {
                 mono: Time::ZERO + Duration::MAX,
                 wall: cx.wall(),
@@ -66,7 +66,7 @@ fn app_difference(cx: &Context<'_>, view: &AppView, agents: usize) -> Option<Str
     None
 }
 
-/// What is left after all apps were removed.
+/// Describes anything that is left over after all apps were removed.
 pub(super) fn remains(cx: &Context<'_>) -> Option<String> {
     if let Some(task_id) = cx.processes().keys().next() {
         return Some(format!("{task_id} outlives its app"));
@@ -86,7 +86,8 @@ pub(super) fn remains(cx: &Context<'_>) -> Option<String> {
         .into_iter();
         kinds.any(|kind| key.starts_with(kind))
     };
-    // Records of volumes that are on no connected agent are kept for a day or more.
+    // Ignore pending deletions of volumes that are on no connected agent, because their records are
+    // kept for a day or more.
     let leader = cx.leader()?;
     let mut deletions = leader.pending_deletions();
     let connected = cx.connected_agents();

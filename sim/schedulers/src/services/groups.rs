@@ -1,5 +1,6 @@
-//! Tests changes to nested groups with dependencies, which the users' own apps do not have. They
-//! run on a restored scheduler that is discarded afterwards.
+//! Tests changes to nested groups with dependencies, which the apps of the simulated users do not
+//! have. The changes are applied to a restored copy of the scheduler, which is discarded
+//! afterwards.
 
 use super::apps::{path, pick};
 use super::requests::forced;
@@ -12,7 +13,7 @@ use tepui_services::{
     Services,
 };
 
-/// A scheduler, and all that it has stored.
+/// A scheduler together with its stored entries.
 pub(super) struct Experiment<'a> {
     pub services: Services,
     pub entries: Entries,
@@ -31,8 +32,8 @@ fn group(id: &str, apps: Vec<App>, groups: Vec<GroupUpdate>) -> GroupUpdate {
     }
 }
 
-/// The group `/lab/NAME` with one app. Either the group or the app depends on the group `after`, or
-/// on its app.
+/// Builds the group `/lab/NAME` with one app. If `after` is set, the group or its app depends on
+/// the group `after` or on that group's app.
 fn tier(name: &str, after: Option<&str>, rng: &mut Rng) -> GroupUpdate {
     let mut app = App::new(path(&format!("/lab/{name}/app")));
     app.cmd = Some("sleep infinity".into());

@@ -12,10 +12,11 @@ use tepui_core::time::{Now, Time};
 use tepui_services::{AppView, Counts, PathId, Services, Task};
 
 const PROMISE: &str = "services.instances-are-kept";
-/// Without faults, a task that fits everywhere is launched within this time.
+/// Without faults, a task that fits on every agent must be launched within this time.
 const LAUNCHED_AFTER: Duration = Duration::from_secs(2);
 
-/// Since when each app could have launched a task, and how many tasks the leader had launched then.
+/// For each app that lacks tasks: since when it could have launched one, and how many tasks the
+/// leader had launched by then.
 #[derive(Debug, Default)]
 pub(super) struct Shortages(BTreeMap<PathId, (Time, u64)>);
 

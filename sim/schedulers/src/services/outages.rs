@@ -12,11 +12,11 @@ const PROMISE: &str = "services.unreachable-tasks-get-their-time";
 /// The tolerance for the drift of the leader's clock, and for its tick interval.
 const TOLERANCE: Duration = Duration::from_millis(200);
 
-/// Since when each task is reported as unreachable, without an interruption.
+/// For each unreachable task, since when it has been reported as unreachable continuously.
 #[derive(Debug, Default)]
 pub(super) struct Outages(BTreeMap<TaskId, Duration>);
 
-/// After how long a task is replaced, and after how long it is forgotten.
+/// How long a task of the app may be unreachable before it is replaced, and before it is expunged.
 pub(super) fn limits(app: &App) -> (Duration, Duration) {
     match app.unreachable {
         UnreachableStrategy::Disabled => (Duration::MAX, Duration::MAX),
@@ -32,7 +32,8 @@ impl Outages {
         self.0.get(task_id).map_or(Duration::ZERO, |at| now - *at)
     }
 
-    /// Call this with each change of an app's tasks, before [`Self::none_is_early`].
+    /// Records which tasks are unreachable. Call this whenever an app's tasks change, before
+    /// [`Self::none_is_early`].
     pub fn record(&mut self, cx: &mut Context<'_>, tasks: &Tasks) {
         for task in tasks.values() {
             if task.reported == TaskState::Unreachable {
@@ -74,7 +75,8 @@ impl Outages {
         Ok(())
     }
 
-    /// Checks that no unreachable task still counts as an instance after its time.
+    /// Checks that no task still counts as an instance after it has been unreachable for long
+    /// enough to be replaced.
     pub fn none_is_late(&self, view: &AppView, now: Duration) -> Verdict {
         let (inactive_after, expunge_after) = limits(&view.definition.app);
         let is_late = |task: &Task| {

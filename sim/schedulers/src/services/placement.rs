@@ -24,7 +24,8 @@ pub(super) fn broken_constraint(app: &App, agent: &Agent, others: &[&Agent]) -> 
         match constraint.operator {
             Operator::Unique => equal > 0,
             Operator::MaxPer => parameter.and_then(|most| most.parse().ok()) <= Some(equal),
-            // The users' patterns are literal strings.
+            // The simulated users use only literal strings as patterns, so `LIKE` is a string
+            // comparison.
             Operator::Like | Operator::Is | Operator::Equals => value != parameter,
             Operator::Unlike => value == parameter,
             Operator::Cluster => equal < others.len(),

@@ -35,7 +35,8 @@ pub(super) fn convert(app: &mut App) {
         pod.volumes.push(PodVolume { name, source });
     }
     app.ports[0].name = Some("www".into());
-    // Only agents check the health of containers, and the users answer only the scheduler's checks.
+    // Remove the app's health checks. In a pod, health checks are run by the agent, but the
+    // simulated users answer only checks that the scheduler runs.
     app.health_checks.clear();
     app.pod = Some(Box::new(pod));
 }
@@ -53,7 +54,8 @@ pub(super) fn check_side(app: &mut App) {
     }
 }
 
-/// Whether the process is that of a container with a health check. `app` is its definition.
+/// Whether the process belongs to a `side` container with a health check. `app` is the definition
+/// of its pod.
 pub(super) fn is_checked_side(process: &Process, app: &App) -> bool {
     let is_side = process.task.task_id.as_str().ends_with(SIDE);
     is_side && app.pod.is_some() && !app.health_checks.is_empty()
@@ -98,7 +100,8 @@ pub(super) fn checks_end_with_containers(cx: &mut Context<'_>, view: &AppView) -
     Ok(())
 }
 
-/// Moves the command and the CPUs of a new build into the pod, if the app is one.
+/// If the app is a pod, moves the command and the CPUs of a new build from the app's fields into
+/// the pod.
 pub(super) fn arrange(app: &mut App) {
     if let Some(pod) = &mut app.pod {
         let others = pod.executor.cpus.saturating_add(pod.executor.cpus);
@@ -114,8 +117,9 @@ pub(super) fn set_memory(app: &mut App, mem: Scalar) {
     }
 }
 
-/// The task's process, or those of all containers. `None` if one of them does not run, unless it
-/// is a `side` that may finish.
+/// The process of the task or, for a pod, the processes of all its containers. `None` if one of
+/// them is not running. A `side` container without a health check is skipped if it has finished
+/// successfully.
 pub(super) fn processes<'a>(cx: &Context<'a>, task: &Task) -> Option<Vec<&'a Process>> {
     let mut ids: Vec<_> = task.members().map(|(_, id)| id).collect();
     let has_finished = |side: &ContainerStatus| side.state == TaskState::Finished;
@@ -126,7 +130,7 @@ pub(super) fn processes<'a>(cx: &Context<'a>, task: &Task) -> Option<Vec<&'a Pro
     ids.iter().map(|id| cx.processes().get(id)).collect()
 }
 
-/// All that an instance uses while it runs.
+/// All resources that an instance uses while it runs.
 pub(super) fn resources(cx: &Context<'_>, task: &Task) -> Option<Resources> {
     let all = processes(cx, task)?;
     let executor = all[0].task.executor.iter().map(|one| &one.resources);

@@ -66,7 +66,7 @@ impl Requests {
         app
     }
 
-    /// The app as it is stored, or a new one, with some changes.
+    /// Takes the stored app, or a new app if there is none, and applies random changes to it.
     fn changed(&mut self, id: &str, leader: &Services) -> App {
         let mut app = self.edited(id, leader);
         if self.is_adaptive {
@@ -102,7 +102,8 @@ impl Requests {
         }
     }
 
-    /// Often forces the deployment of another build while a rolling update has a running canary.
+    /// If a rolling update has a running canary, often returns a request that forces the deployment
+    /// of another build.
     pub fn supersede(&mut self, leader: &Services) -> Option<Request> {
         let has_canary = |view: &AppView| {
             let tasks = || view.tasks.values();
@@ -118,7 +119,8 @@ impl Requests {
         Some(forced(put(vec![app])))
     }
 
-    /// A request that suits the leader's state; `None` if the one that was drawn does not.
+    /// Draws a random request. Returns `None` if the drawn kind of request does not apply to the
+    /// leader's current state.
     pub fn draw(&mut self, leader: &Services) -> Option<Request> {
         let id = pick(&mut self.rng, &self.ids);
         let change = match self.rng.below(28) {
@@ -241,7 +243,8 @@ impl Requests {
         for view in leader.apps(&PathId::root()) {
             let app = &view.definition.app;
             let works = |app: &App| Behaviour::of(app).works();
-            // Outdated tasks stay after a cancelled deployment.
+            // A cancelled deployment leaves outdated tasks behind, so check the builds of the tasks
+            // too, unless a deployment is replacing them.
             let replaces =
                 |action: &Action| action.app == app.id && action.kind == ActionKind::Restart;
             let mut actions = deployments

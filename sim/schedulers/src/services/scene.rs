@@ -20,7 +20,8 @@ pub(super) struct Scene<'a> {
     pub view: &'a AppView,
     pub wanted: &'a App,
     pub deployment: Option<&'a DeploymentView>,
-    /// Whether the app waits for its step, and so still follows an earlier definition.
+    /// Whether the app is waiting for its deployment step, and therefore still follows its previous
+    /// definition.
     pub is_held: bool,
     pub truth: &'a Truth,
     pub now: Duration,
@@ -39,23 +40,25 @@ impl Scene<'_> {
         self.view.tasks.values().filter(|task| wanted(task)).count()
     }
 
-    /// Whether the task is what the users want now.
+    /// Whether the task matches the app's current definition.
     fn is_current(&self, task: &Task) -> bool {
         let is_restarted = self.truth.restarted.contains(&self.wanted.id)
             && task.definition.version < self.view.definition.restarted_at;
         let app = &task.definition.app;
-        // A task of a rolled-back configuration may have received a secret value that the app no
-        // longer uses.
+        // A task of a configuration that was rolled back is not current even if its build matches,
+        // because it may have received a secret value that the app no longer uses.
         let config = (app.id.clone(), task.definition.last_config_change_at);
         if task.is_outdated && self.truth.undone.contains(&config) {
             return false;
         }
-        // An app that is restored may receive another service port.
+        // Compare the ports as well as the build, because a removed app that is restored may
+        // receive another service port.
         build_of(app) == build_of(self.wanted) && app.ports == self.wanted.ports && !is_restarted
     }
 
-    /// Whether the task is allowed to move. [`Self::misplace`] has already checked the mark. Only
-    /// runs with maintenance have evacuations.
+    /// Whether the task may be killed in order to move it. If it is marked as misplaced,
+    /// [`Self::misplace`] has already verified that. Evacuations are legitimate only in runs with
+    /// maintenance.
     fn may_move(&self, task: &Task) -> bool {
         task.is_misplaced || (task.is_evacuating && !self.truth.is_steady)
     }
@@ -99,8 +102,8 @@ impl Scene<'_> {
 
     pub fn launch(&self, task: &Task) -> Verdict {
         let is_latest = task.definition.version == self.view.definition.version;
-        // While a rolling update is held, lost tasks are relaunched from a version that has been
-        // ready.
+        // While a rolling update is paused or waits for promotion, lost tasks are relaunched from a
+        // version that has been ready.
         let config = (
             self.wanted.id.clone(),
             self.view.definition.last_config_change_at,
@@ -148,7 +151,8 @@ impl Scene<'_> {
             return Err(("services.no-needless-restart", found));
         }
         let over = percent(self.wanted.upgrade.maximum_over_capacity);
-        // A rolling update needs one extra task to make progress, except with volumes.
+        // A rolling update needs one extra task to make progress. Apps with volumes get no extra
+        // task.
         let spare = if self.wanted.is_resident() { 0 } else { 1 };
         let most = (instances * (100 + over) / 100).max(self.min_healthy(instances) + spare);
         let present = self.count(|task| !task.is_inactive);
@@ -200,7 +204,8 @@ impl Scene<'_> {
                 t.is_misplaced,
             )
         };
-        // One input may have several steps, so only tasks that it has not changed are compared.
+        // One input may cause several steps, and a task's readiness may have changed after the kill
+        // was decided. So compare only with tasks whose readiness this input has not changed.
         let is_unchanged = |one: &Task| {
             earlier
                 .get(&one.id)
@@ -234,7 +239,9 @@ impl Scene<'_> {
             return Ok(());
         }
         if self.is_held {
-            // Only the surplus of a cancelled deployment is killed now, or a task that must move.
+            // While the app waits for its deployment step, no task may be killed to be replaced.
+            // The scheduler may kill only the surplus tasks of a cancelled deployment, or a task
+            // that must move.
             let is_replaced = task.kill == Some(KillCause::Replaced);
             return match is_replaced && !self.may_move(task) {
                 true => Err(("services.deployments-keep-their-order", task.id.to_string())),
@@ -262,7 +269,8 @@ impl Scene<'_> {
         };
         let left = self.count(serves);
         let is_double = self.wanted.every_agent && task.is_misplaced;
-        // The step that kills the task may also have learnt that it is no longer ready.
+        // In the step that kills the task, the scheduler may also have learnt that the task is no
+        // longer ready. The kill then removes no ready instance.
         let has_served = before.is_ready() && task.reported == TaskState::Running;
         if !has_served || task.is_healthy() == Some(false) || is_double {
             return Ok(());

@@ -18,13 +18,14 @@ const LATE: &str = "services.nothing-is-late";
 
 /// The tolerance for the time between a step and the release of its outputs, and for rounding.
 pub(super) const SLACK: Duration = Duration::from_millis(200);
-/// A new subscription postpones timeouts for at most this long, until tasks are reconciled.
+/// After a new subscription, the scheduler postpones timeouts until its tasks are reconciled, but
+/// for at most this long.
 pub(super) const RECONCILED_AFTER: Duration = Duration::from_secs(11);
-/// A probe without a result is repeated this long after its timeout.
+/// If a probe gets no result, the scheduler repeats it this long after the probe's timeout.
 const PROBE_LOST_AFTER: Duration = Duration::from_secs(5);
 /// The longest wait for a load balancer's confirmation.
 const CONFIRMED_AFTER: Duration = Duration::from_secs(30);
-/// The longest time between two kills of one task.
+/// The longest interval at which the scheduler repeats the kill of a task.
 const KILL_REPEATED_AFTER: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
@@ -37,11 +38,12 @@ struct Watch {
     must_drain: bool,
     /// Whether a load balancer was registered when the kill was announced.
     is_balanced: bool,
-    /// The latest probes in this state.
+    /// For each check, when the task was last probed in its current state.
     probed_at: BTreeMap<CheckId, Time>,
 }
 
-/// The observed timestamps of one leader. Create a new value for each leader.
+/// The times at which events were observed during the current leader's term. Create a new value for
+/// each leader.
 #[derive(Debug, Default)]
 pub(super) struct Timeouts {
     config: Config,
@@ -51,7 +53,7 @@ pub(super) struct Timeouts {
     /// Whether a load balancer is registered.
     pub has_balancer: bool,
     watches: BTreeMap<TaskId, Watch>,
-    /// The latest kill that was sent for each task.
+    /// For each task, when the leader last sent a kill.
     signalled_at: BTreeMap<TaskId, Time>,
 }
 
@@ -154,7 +156,9 @@ impl Timeouts {
             && task.unreachable_since.is_some_and(|at| at <= now.wall)
             && let Some(waited) = unreachable_for(task, now)
         {
-            // The timestamp may come from an earlier leader whose clock was ahead.
+            // The stored timestamp may come from an earlier leader whose clock was ahead, which
+            // makes the wait look too short. So also consider how long this leader has seen the
+            // task as unreachable.
             let waited = waited.max(now.mono.since(watch.since));
             not_early(task, "is replaced", waited, limits(&view.definition.app).0)?;
         }
@@ -166,7 +170,8 @@ impl Timeouts {
             return Ok(());
         };
         let previous = watch.probed_at.insert(check, now.mono);
-        // A task is probed more often until its first result counts.
+        // Check the interval only after the first result that counts, because a task is probed more
+        // often until then.
         if self.is_steady
             && let Some(previous) = previous
             && let CheckId::Health(index) = check
@@ -207,7 +212,7 @@ impl Timeouts {
         }
     }
 
-    /// Checks that no timeout is overdue. Call this when [`Tenure::on_step`] allows it.
+    /// Checks that no timeout is overdue. Call this only when [`Tenure::on_step`] returns `true`.
     pub fn none_is_late(&self, now: Now, view: &AppView) -> Verdict {
         let is_reconciled = self.tenure.subscribed_for(now) > RECONCILED_AFTER;
         for task in view.tasks.values() {

@@ -13,9 +13,11 @@ use tepui_services::{
     ActionKind, App, Change, CheckId, Deployment, PathId, Probe, Request, Selection, Task, Version,
 };
 
-/// How long the end of a process may take to reach the scheduler in a run without faults.
+/// In a run without faults, the longest delay between the exit of a process and its report to the
+/// scheduler.
 const REPORT_DELAY: Duration = Duration::from_secs(1);
-/// How much later than its process a task may be reported as running, in a run without faults.
+/// In a run without faults, the longest delay between the start of a process and the report that
+/// its task is running.
 const START_DELAY: Duration = Duration::from_millis(300);
 
 #[derive(Debug)]
@@ -24,7 +26,7 @@ pub(super) struct Life {
     pub app: Arc<App>,
     pub version: Version,
     pub needs_readiness: bool,
-    /// How long the task must run before it counts as a replacement.
+    /// How long the task must have run before an old task may be killed in its favour.
     pub trial: Duration,
     pub launched_at: Duration,
     pub started_at: Option<Duration>,
@@ -68,7 +70,8 @@ impl Life {
         check.map_or(0, |check| check.max_consecutive_failures)
     }
 
-    /// Whether its health check allows a kill. With faults, results may be lost on their way.
+    /// Whether the task has failed enough health checks that the scheduler may kill it. In a run
+    /// with faults, check results may be lost before they reach the scheduler.
     pub fn has_failed_checks(&self, is_calm: bool) -> bool {
         let failures = match is_calm {
             true => self.failed_near_grace,
@@ -109,7 +112,8 @@ pub(super) struct Truth {
     pub lives: BTreeMap<TaskId, Life>,
     /// The tasks that users have named in a request to kill.
     pub doomed: BTreeSet<TaskId>,
-    /// What the last request kills. That may include tasks which were launched after it was sent.
+    /// The tasks that the last request selects for killing. The selection may also match tasks that
+    /// were launched after the request was sent.
     pub killing: Option<Selection>,
     /// The app whose backoff the open request resets.
     pub resetting: Option<PathId>,
@@ -117,7 +121,7 @@ pub(super) struct Truth {
     pub restarted: BTreeSet<PathId>,
     /// The configurations whose deployments were paused or had canaries.
     pub held: BTreeSet<(PathId, Version)>,
-    /// The configurations of apps with secrets that were rolled back.
+    /// The configurations that were rolled back, of apps that use secrets.
     pub undone: BTreeSet<(PathId, Version)>,
     pub volumes: Volumes,
 }
@@ -168,7 +172,7 @@ impl Truth {
     pub fn has_lasted(&self, life: &Life, now: Duration) -> bool {
         let reported = if self.is_calm { life.ended_at } else { None };
         let until = reported.map_or(now, |at| now.min(at + REPORT_DELAY));
-        // The leader's clock may drift.
+        // Allow 1% of drift in the leader's clock.
         life.age(until) >= life.trial.mul_f64(0.99)
     }
 
@@ -228,7 +232,8 @@ impl Truth {
                     && life.version < deployment.version
                     && (Some(build_of(&life.app)) != build || Some(life.version) < restarted_at)
             };
-            // With faults, a task that was given up may still run.
+            // Require that old tasks have exited only in runs without faults. With faults, a task
+            // that the scheduler has given up may still be running.
             let mut running = cx.processes().keys();
             if self.is_calm
                 && ends_tasks

@@ -38,7 +38,7 @@ pub(crate) struct Settings {
     calm: bool,
     /// Only agents fail, and none is due for maintenance.
     steady: bool,
-    /// In how many of 100 runs no app has a health check.
+    /// The percentage of runs in which no app has a health check.
     unchecked: u64,
     /// For how long a task without health checks must run before it replaces another one.
     min_uptime: Duration,
@@ -118,7 +118,8 @@ impl Deployers {
             return;
         }
         let task_id = pick(&mut self.rng, &tasks);
-        // The checks of resizes need all processes of a pod with a volume.
+        // Let a sidecar finish only in `/web`. The checks of volume resizes require that all
+        // processes of a pod with a volume keep running.
         let is_web = PathId::of_task(task_id) == Some(path("/web"));
         match self.truth.lives.get_mut(task_id) {
             Some(life) if self.rng.chance(1, 2) => life.hiccups = 2,
@@ -199,7 +200,8 @@ impl Deployers {
             cx.probe("services.unknown-task-killed");
             return;
         };
-        // The call may have been decided before an open request changed the app.
+        // Skip the check while a request is pending, because the kill may have been decided before
+        // that request changed the grace period.
         if self.settings.calm
             && self.open.is_none()
             && let Some(view) = cx.leader().and_then(|leader| leader.app(task.app_id()))
@@ -264,7 +266,7 @@ impl Users for Deployers {
 
     fn new(settings: &Settings, rng: Rng) -> Deployers {
         let is_unchecked = rng.fork("unchecked").below(100) < settings.unchecked;
-        // The short timeout expires before the masters notice that an agent is cut off.
+        // The shorter of these timeouts expires before the masters notice that an agent is cut off.
         let launch_timeout = pick(&mut rng.fork("launch timeout"), &[4, 30]);
         let mut decisions = Decisions::default();
         decisions.adaptive = (settings.adaptive).then(|| Adaptive::new(&rng));
@@ -294,7 +296,7 @@ impl Users for Deployers {
     fn config(&self) -> Config {
         Config {
             role: Role::new("services").expect("it is a role"),
-            // Few ports, so that they are reused.
+            // Use a small range, so that service ports are reused.
             service_ports: 10_000..=10_019,
             versions_max: VERSIONS_MAX,
             launch_timeout: self.launch_timeout,
@@ -334,7 +336,8 @@ impl Users for Deployers {
         };
         if cx.is_stored() {
             enforce(cx, self.acknowledged.compare(leader, false));
-            // Restoring is slow, and little changes while users wait for the end.
+            // Check only sometimes, because restoring a scheduler is slow. After the faults are
+            // healed, little changes, so check even less often.
             if self.rng.chance(1, if cx.is_healed() { 16 } else { 2 }) {
                 let verdict =
                     continuity::check(cx, &self.config(), self.truth.is_steady, &mut self.checks);
@@ -393,7 +396,7 @@ impl Users for Deployers {
 
     fn on_call(&mut self, cx: &mut Context<'_>, term: u64, call: &Call) {
         match call {
-            // The masters reject the calls of earlier terms.
+            // Ignore the calls of earlier terms, because the masters reject them.
             _ if cx.term() != Some(term) => {}
             Call::Accept { operations, .. } => {
                 operations.iter().for_each(|o| self.on_accept(cx, o));
@@ -446,7 +449,8 @@ impl Users for Deployers {
         enforce(cx, verdict.and(placement::owns_its_port(task)));
         let is_solo = |id: &TaskId| PathId::of_task(id) == Some(path("/solo"));
         for id in cx.processes().keys().filter(|id| **id != task.task_id) {
-            // With faults, users may give up a task that still runs.
+            // With faults, users may kill an unreachable task that is in fact still running. So two
+            // processes are a violation only if the leader lists both tasks.
             let is_listed = cx.leader().is_some_and(|leader| leader.task(id).is_some());
             let is_own = cx
                 .leader()
@@ -475,7 +479,8 @@ impl Users for Deployers {
 
     fn on_healed(&mut self, cx: &mut Context<'_>) {
         self.healed_at = Some(cx.now());
-        // The scheduler must replace the other tasks that do not answer.
+        // Let stuck tasks recover if no health check would kill them. The scheduler must replace
+        // all other stuck tasks.
         for life in self.truth.lives.values_mut() {
             if life.failures_max() == 0 {
                 life.is_stuck = false;

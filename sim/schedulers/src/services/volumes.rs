@@ -16,9 +16,10 @@ const PROMISE: &str = "services.volumes-are-kept";
 pub(super) struct Volumes {
     /// The volumes that a process has used, and that no user has given up.
     precious: BTreeSet<String>,
-    /// The tasks that were placed on a new volume although every instance has one.
+    /// The tasks that were placed on a new volume although every instance of the app already had a
+    /// volume.
     surplus: BTreeSet<TaskId>,
-    /// Whether the last request gives volumes up.
+    /// Whether the last request wipes volumes.
     pub is_wiping: bool,
 }
 
@@ -27,8 +28,8 @@ fn ids(resources: &Resources) -> impl Iterator<Item = String> {
     volumes.map(|volume| volume.id.to_string())
 }
 
-/// Finds a volume that stays until a user wipes it: its app gave it up before it was seen, or its
-/// host was away when it was detached.
+/// Finds a leftover volume that remains until a user wipes it. That happens if its app gave it up
+/// before the scheduler had seen it, or if its host was disconnected when it was detached.
 pub(super) fn left_over(cx: &mut Context<'_>, leader: &Services) -> Option<Arc<str>> {
     if let Some(stray) = leader.strays().pop() {
         if stray.is_disputed {

@@ -26,7 +26,8 @@ impl Plan {
     pub fn drawn(&self, seed: u64) -> Drawn {
         let tracer = Tracer::new(Trace::default());
         let outcome = traced(self, seed, &tracer);
-        // After a panic, it is not known which kinds have happened.
+        // After a panic, there is no outcome that lists the kinds of faults that happened, so
+        // assume that all did.
         let happened = |kind: &&str| outcome.as_ref().is_none_or(|o| o.kinds.contains_key(kind));
         let mut spelled = tracer.take().spelled;
         spelled.sort_by_key(|step| step.0);
@@ -84,9 +85,10 @@ impl Run<'_> {
         self.spell_at(self.world.now, action, nodes, lasts);
     }
 
-    /// As [`Self::spell`], for the request that undoes a random one after some time.
+    /// Like [`Self::spell`], but for the later request that undoes a random operator request.
     pub(in crate::run) fn spell_undo(&self, action: &str, nodes: &[NodeIndex], at: SimTime) {
-        // Healing only undoes random requests, so an explicit undo step must run before it.
+        // The final healing undoes only random requests, and not those of explicit steps. So the
+        // explicit undo step must run before the healing.
         let healing = self.plan.scenario.heals_at();
         let last = SimTime::ZERO + healing.saturating_sub(Duration::from_millis(1));
         self.spell_at(at.min(last).max(self.world.now), action, nodes, None);
@@ -113,7 +115,7 @@ impl Run<'_> {
         self.spell(&(action + " }"), few, lasts);
     }
 
-    /// As [`Self::spell`], for a request about agents and the requests that follow it.
+    /// Like [`Self::spell`], but for an operator request about agents, and its follow-up requests.
     pub(in crate::run) fn spell_request(&self, kind: &str, nodes: &[NodeIndex], lasts: Duration) {
         let later: &[(&str, u32)] = match kind {
             "drain" | "deactivate" => &[("reactivate", 1)],
@@ -128,7 +130,7 @@ impl Run<'_> {
         }
     }
 
-    /// As [`Self::spell`], for the guarantee and the limit of a role until some time.
+    /// Like [`Self::spell`], but for a temporary quota (guarantee and limit) of a role.
     pub(in crate::run) fn spell_quota(&self, role: &str, of: [Option<&Amount>; 2], end: SimTime) {
         let given = ["guarantee", "limit"].iter().zip(of);
         let given = given.filter_map(|(key, amount)| {

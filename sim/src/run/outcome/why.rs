@@ -6,7 +6,8 @@ use crate::run::Run;
 use tepui_core::allocator::Wanted;
 use tepui_core::master::leading::Waiting;
 
-/// The maximum number of schedulers that are explained, and that are listed as running tasks.
+/// The maximum number of waiting schedulers that are explained, and of schedulers that an
+/// explanation lists as having running tasks.
 const SCHEDULERS_MAX: usize = 3;
 
 /// The main reason why one scheduler waits.
@@ -19,8 +20,8 @@ pub struct Why {
 }
 
 impl Run<'_> {
-    /// Explains why schedulers are waiting. Replicated schedulers are skipped, because their users
-    /// already report the scheduler's own explanation.
+    /// Explains why schedulers are waiting. Replicated schedulers are skipped, because their
+    /// simulated users already report the scheduler's own explanation.
     pub(super) fn why(&self) -> Vec<Why> {
         let Some(leader) = self.leader().map(|leader| self.world.node(leader)) else {
             return Vec::new();

@@ -68,7 +68,7 @@ impl Builder<'_> {
         self.instances(entry.name(), entry.instances, &entry.framework, logic)
     }
 
-    /// The scheduler of a workload `apps` or `jobs`.
+    /// Builds the scheduler for an `apps` or `jobs` workload.
     pub(super) fn defined(&self, entry: &Workload) -> Result<replicated::Scheduler, Bad> {
         let Some((read_apps, read_jobs)) = self.schedulers.readers else {
             let why = "this program cannot read `apps` and `jobs`: use `tepui sim run`";

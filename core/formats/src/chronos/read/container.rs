@@ -24,7 +24,8 @@ pub(super) fn read(
         parameters: fields.pairs("parameters", "key")?,
         volumes: Vec::from_iter(fields.objects("volumes", volume)?.into_iter().flatten()),
     };
-    // Without an image, only the agent's own containers can have secret files.
+    // Secret files need a container. Without an image, Docker cannot provide one, so use the
+    // agent's own containerizer.
     if container.image.is_none() && has_secret_files {
         container.kind = ContainerKind::Mesos;
     }
@@ -71,7 +72,8 @@ fn network(fields: Fields, kind: ContainerKind) -> Result<Network, String> {
     let modes = ["HOST", "BRIDGE", "USER", "NONE"].map(|mode| (mode, mode));
     match (fields.choice("network", &modes)?, named.is_empty()) {
         ("HOST", true) => Ok(Network::Host),
-        // Mesos passes the mode to Docker Engine, and the network names to its own containers.
+        // If both a mode and network names are given, follow Mesos: Docker containers use the mode,
+        // and Mesos containers use the names.
         ("BRIDGE", is_unnamed) if is_unnamed || is_docker => Ok(Network::Bridge),
         ("NONE", is_unnamed) if is_unnamed || is_docker => Ok(Network::None),
         (_, true) => Err("the network USER needs a 'networkName'".into()),

@@ -114,7 +114,7 @@ impl<'a> Fields<'a> {
         Ok(choices[chosen.unwrap_or(0)].1)
     }
 
-    /// Reads a string field; empty if it is missing.
+    /// Reads a list field; empty if it is missing.
     pub(super) fn list<T>(
         self,
         key: &str,
@@ -144,7 +144,7 @@ impl<'a> Fields<'a> {
         })
     }
 
-    /// Rejects a field whose effect cannot be provided, unless it is empty.
+    /// Rejects the field `key`, which Tepui does not support, unless it is empty.
     pub(super) fn unsupported(self, key: &str, remedy: &str) -> Result<(), String> {
         match self.get(key) {
             None => Ok(()),

@@ -146,7 +146,8 @@ fn trigger(fields: Fields, now: Wall) -> Result<Trigger, String> {
         (None, true, true) => Ok(Trigger::Manual),
         (None, true, false) => {
             let once = Schedule::once(now).map_err(|why| why.to_string())?;
-            // Validate the zone, but do not apply it: it must not shift this time.
+            // Validate the time zone, but do not apply it: the job must run now, and the zone would
+            // shift that time.
             scheduled(once.text(), &fields.text("scheduleTimeZone")?)?;
             Ok(Trigger::Schedule(once))
         }
@@ -174,7 +175,8 @@ fn duration(fields: Fields, key: &str) -> Result<Option<Duration>, String> {
 /// `PT15M` must not become `PT900S`.
 fn iso_text(fields: Fields, key: &str) -> Option<String> {
     let text = fields.get(key)?.as_str()?.trim();
-    // Do not store the canonical form, so that posting a job back as it was read leaves it equal.
+    // Return `None` for the canonical spelling, which the API shows by default. Posting a job back
+    // as it was read then leaves its definition unchanged.
     (text != iso(parse_duration(text).ok()?)).then(|| text.to_owned())
 }
 
@@ -205,7 +207,7 @@ fn constraint(value: &Value) -> Result<Constraint, String> {
     Constraint::parse(&parts).map_err(|error| error.to_string())
 }
 
-/// The counters of a job that was read from another scheduler.
+/// Reads the counters of a job that is migrated from another scheduler.
 fn counters(fields: Fields) -> Result<Counters, String> {
     Ok(Counters {
         success_count: fields.whole("successCount")?.unwrap_or(0),

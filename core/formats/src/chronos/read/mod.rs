@@ -17,7 +17,7 @@ use serde_json::Value;
 use tepui_core::time::Wall;
 use tepui_jobs::Job;
 
-/// Reads a job, with the defaults of `tepui cron`. One without a trigger is due at `now`.
+/// Reads a job, with the defaults of `tepui cron`. A job without a trigger runs once, at `now`.
 ///
 /// # Errors
 /// The first invalid field.

@@ -12,8 +12,8 @@ use serde_json::Value;
 use tepui_jobs::Job;
 use tepui_workload::Secrets;
 
-/// Returns the job `plain` with the secrets in `posted`, from which it was read, or `None` if it
-/// refers to no secret. An error explains why the references are ignored.
+/// Adds the secrets of the JSON object `posted` to `plain`, the job that was read from that object.
+/// Returns `None` if the job refers to no secret. An error explains why the references are ignored.
 pub(super) fn add(posted: Fields, plain: &Job) -> Result<Option<Job>, String> {
     let secrets = read(posted)?;
     if secrets.is_empty() {
@@ -56,7 +56,8 @@ fn read(job: Fields) -> Result<Secrets, String> {
     Ok(secrets)
 }
 
-/// The secret that a variable or a volume refers to, if it has no other source.
+/// Returns the alias of the secret that a variable or a volume refers to. Returns `None` if the
+/// entry also has a `value` or a `hostPath`.
 fn alias_of(entry: Fields<'_>) -> Option<&str> {
     let other = entry.get("value").or(entry.get("hostPath"));
     if other.is_some() {
@@ -65,7 +66,8 @@ fn alias_of(entry: Fields<'_>) -> Option<&str> {
     entry.get("secret")?.as_str()
 }
 
-/// The field `key` and the alias of each entry of `list` that has a secret.
+/// Returns, for each entry of `list` that refers to a secret, the entry's field `key` and the
+/// secret's alias.
 fn references(fields: Fields, list: &str, key: &str) -> Result<Vec<(String, String)>, String> {
     let entries = fields.objects(list, |entry| {
         let reference = |alias: &str| Ok((entry.required_text(key)?, alias.to_owned()));

@@ -32,8 +32,9 @@ pub fn apply(json: &Field<'_>, app: &mut App, current: Option<&App>) {
     let Some(rules) = rules else { return };
     let embedded = json.at("tepui").at("autoscale").at("instances");
     if shown.or(embedded.count()) == Some(app.instances) {
-        // The client is sending back what it read. A sleeping app shows 0 instances, which must not
-        // suspend it.
+        // The client sent back the instance count that the API showed, so keep the stored count.
+        // Otherwise an app that autoscaling has put to sleep, which shows 0 instances, would be
+        // suspended.
         app.instances = rules.bounded(current.map_or(app.instances, |one| one.instances));
     } else if app.instances > 0 && json.at("instances").is_missing() {
         app.instances = rules.bounded(app.instances);

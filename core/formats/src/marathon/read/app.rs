@@ -108,7 +108,8 @@ fn command(json: &Field<'_>, app: &mut App) {
     }
 }
 
-/// The variables with values, and those with the aliases of secrets.
+/// Reads the environment variables. Returns two maps by variable name: the plain values, and the
+/// aliases of secrets.
 pub fn variables(env: &Field<'_>) -> (BTreeMap<String, String>, BTreeMap<String, String>) {
     let mut plain = BTreeMap::new();
     let mut secret = BTreeMap::new();
@@ -146,7 +147,7 @@ fn resources(json: &Field<'_>, app: &mut App) {
     app.cpus = scalar("cpus", app.cpus);
     app.mem = scalar("mem", app.mem);
     app.disk = scalar("disk", app.disk);
-    // Reject a smaller value, which would otherwise be rounded up to the minimum.
+    // Reject a value below the minimum here, because the conversion would silently round it up.
     let cpus = json.at("cpus").number();
     if cpus.is_some_and(|cpus| (0.0..0.001).contains(&cpus)) && !json.is_lenient() {
         json.at("cpus").invalid("must be at least 0.001");
@@ -203,7 +204,8 @@ fn files(json: &Field<'_>, app: &mut App, current: Option<&App>) {
         Ok(None) => {}
         Err(_) => uris.invalid("You cannot specify both uris and fetch fields"),
     }
-    // Marathon 1.4 copies these files to a store of its own, from which tasks fetch them.
+    // Treat `storeUrls` as more files to fetch. Marathon 1.4 copies these files to its own artifact
+    // store, and tasks fetch them from there.
     let stored: Vec<Fetch> = old(&json.at("storeUrls").if_set());
     let known: BTreeSet<String> = app.fetch.iter().map(|file| file.uri.clone()).collect();
     app.fetch
@@ -211,16 +213,17 @@ fn files(json: &Field<'_>, app: &mut App, current: Option<&App>) {
 }
 
 pub fn constraint(item: &Field<'_>) -> Option<Constraint> {
-    // The scheduler checks the value, after it has limited the cost of all patterns.
+    // Do not validate the constraint's value here. The scheduler does that, after it has checked
+    // the total cost of compiling all patterns.
     let constraint = Constraint::read(&item.strings());
     constraint
         .map_err(|error| item.invalid(error.to_string()))
         .ok()
 }
 
-/// Resolves a dependency. Marathon resolves `../db` from the app if it is posted alone, and from
-/// its group if it is posted in one. Users expect either, so within a group this picks the result
-/// that matches something.
+/// Resolves the path of a dependency. Marathon resolves `../db` relative to the app if the app is
+/// posted alone, but relative to its group if the app is posted within a group. Users expect either
+/// behaviour, so within a group this picks the interpretation that names an id in `listed`.
 fn dependency(item: &Field<'_>, app: &PathId, listed: Option<&BTreeSet<PathId>>) -> Option<PathId> {
     let text = item.text()?;
     let from_group = app.parent().unwrap_or_else(PathId::root).join(text);
@@ -229,7 +232,7 @@ fn dependency(item: &Field<'_>, app: &PathId, listed: Option<&BTreeSet<PathId>>)
         id.as_ref()
             .is_ok_and(|id| listed.is_some_and(|listed| listed.contains(id)))
     };
-    // An app has no members, so `db` can only be a sibling.
+    // An app has no children, so a plain name such as `db` can only mean a sibling.
     let starts_at_app = text.starts_with("..")
         && (listed.is_none()
             || from_group.is_err()

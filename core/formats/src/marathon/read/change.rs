@@ -89,7 +89,8 @@ pub fn group_change(
     let problems = Problems::default();
     let json = problems.root(body).required();
     json.object();
-    // `POST` names the parent in the URL. `PUT /v2/groups` with an id must not empty the root.
+    // Use the id in the body for a `POST`, whose URL names the parent group. Also use it for `PUT
+    // /v2/groups`, which would otherwise replace the whole root group.
     let names_group = !json.at("id").is_missing() && (mode == Mode::Create || path.is_root());
     let id = if names_group {
         id(&json, path)
@@ -164,8 +165,8 @@ fn list_ids(json: &Field<'_>, group: &PathId, listed: &mut BTreeSet<PathId>) {
     }
 }
 
-/// Reads a group recursively. serde_json limits the depth of documents, and therefore of this
-/// recursion.
+/// Reads a group recursively. The recursion is bounded, because serde_json limits the depth of
+/// documents.
 fn group(json: &Field<'_>, own: PathId, listed: &BTreeSet<PathId>) -> GroupUpdate {
     // Marathon ignores this list in requests, and its clients send an empty one for any group.
     let pods = json.at("pods").if_set();

@@ -44,7 +44,7 @@ pub fn health(json: &Field<'_>) -> Option<HealthCheck> {
     })
 }
 
-/// Reads the port in `http` or `tcp` into the check.
+/// A function that reads the port from the `http` or `tcp` object into the check.
 pub type PortReader<'a> = &'a dyn Fn(&Field<'_>, &mut HealthCheck);
 
 pub fn numbered_port(json: &Field<'_>, check: &mut HealthCheck) {
@@ -52,15 +52,15 @@ pub fn numbered_port(json: &Field<'_>, check: &mut HealthCheck) {
     check.port_index = json.at("portIndex").count();
 }
 
-/// `shell` or `argv` in the `command` of an `exec`.
+/// Reads the `command` of an `exec` check, which has either `shell` or `argv`.
 pub fn exec(json: &Field<'_>) -> (Option<String>, Vec<String>) {
     let command = json.at("command").required();
     command.object();
     (command.at("shell").string(), command.at("argv").strings())
 }
 
-/// Reads a check in the form with `http`, `tcp` or `exec`: a `check`, or the `healthCheck` of a
-/// pod's container. `has_verdict` is set only for the latter.
+/// Reads a check that the agent runs, given as `http`, `tcp` or `exec`. This is either a `check`,
+/// or the `healthCheck` of a pod's container. `has_verdict` is true only for a `healthCheck`.
 pub fn by_agent(json: &Field<'_>, has_verdict: bool, port: PortReader<'_>) -> Option<HealthCheck> {
     json.object()?;
     let mut check = HealthCheck::default();

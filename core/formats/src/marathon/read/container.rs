@@ -53,7 +53,8 @@ pub fn read(json: &Field<'_>) -> Container {
     }
 }
 
-/// Replaces the files and the login in `secrets` by those of the container.
+/// Replaces the secret files and the registry login in `secrets` with those that the container
+/// specifies.
 pub fn secrets(json: &Field<'_>, secrets: &mut Secrets) {
     let file = |item: Field<'_>| {
         let alias = item.at("secret").string()?;
@@ -111,7 +112,8 @@ fn volume(json: &Field<'_>) -> Option<Volume> {
     })
 }
 
-/// The constraints in the object's `volumes`, each with the value that its volume has for `key`.
+/// Reads the disk constraints of the persistent volumes in `volumes`. Each constraint is paired
+/// with the field `key` of its volume, which identifies the volume.
 pub fn disk_constraints(json: &Field<'_>, key: &str) -> Vec<(String, Constraint)> {
     let mut all = Vec::new();
     for volume in json.at("volumes").objects() {

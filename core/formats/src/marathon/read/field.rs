@@ -17,7 +17,7 @@ use tepui_core::resources::Scalar;
 use tepui_services::{PathId, Problem, Ratio};
 use tepui_workload::Container;
 
-/// About 30 years.
+/// The longest accepted duration, about 30 years.
 const SECONDS_MAX: f64 = 1e9;
 
 /// The problems of one document.
@@ -100,7 +100,7 @@ pub struct Field<'a> {
 }
 
 impl<'a> Field<'a> {
-    /// Runs `read`, and records only the values that have the wrong type.
+    /// Runs `read`, but records only type errors. Other problems are discarded.
     pub(super) fn check_types(&self, read: impl FnOnce(&Field<'a>)) {
         let earlier = self.problems.invalid.take();
         let hints = self.problems.hints.take();
@@ -115,7 +115,7 @@ impl<'a> Field<'a> {
         hints.add(&format!("{app}: {text}."));
     }
 
-    /// Records what every agent will refuse in the container of `app`.
+    /// Records a hint for each part of the container of `app` that every agent will reject.
     pub(super) fn hint_at_obstacles(&self, app: &PathId, container: &Container, maps_ports: bool) {
         let mut hints = self.problems.hints.borrow_mut();
         hints.add_of_container(app, container, maps_ports);
@@ -151,7 +151,7 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// Makes an empty value of any type, and `false`, count as missing.
+    /// Returns this field, treating `false` and an empty value of any type as missing.
     pub fn if_set(mut self) -> Field<'a> {
         if self.is_empty() || *self.value == false {
             self.value = &Value::Null;
@@ -314,7 +314,8 @@ impl<'a> Field<'a> {
         record(&self.problems.invalid, Problem::new(self.path(), error));
     }
 
-    /// Records that two spellings of a field disagree. Lenient reading continues with the `newer`.
+    /// Records that the old and the new spelling of a field disagree. A lenient reader continues
+    /// with the value `newer`.
     pub(super) fn conflict<T>(&self, error: &str, newer: T) -> Option<T> {
         self.invalid(error);
         self.is_lenient().then_some(newer)

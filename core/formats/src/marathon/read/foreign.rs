@@ -63,7 +63,8 @@ pub fn shown(answer: &Value) -> Shown {
         .items()
         .filter_map(|one| checks::health(&one))
         .collect();
-    // The label has this key while autoscaling overrides the instances of the definition.
+    // The label contains `currentInstances` while autoscaling overrides the definition's number of
+    // instances.
     let label = app.labels.get(AUTOSCALE_LABEL);
     let settings = label.and_then(|text| serde_json::from_str::<Value>(text).ok());
     let is_scaled = settings.is_some_and(|settings| !settings["currentInstances"].is_null());

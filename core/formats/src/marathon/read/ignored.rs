@@ -70,13 +70,15 @@ pub fn drop_from(json: &Field<'_>, app: &mut App) {
     }
 }
 
-/// Drops all but the first agent health check, because Mesos runs one for each task. Marathon
-/// allows more if they are commands or duplicates. Returns whether any was dropped.
+/// Of the health checks that the agent runs, drops all but the first, because Mesos runs only one
+/// per task. Marathon accepts additional ones if they are command checks or duplicates. Returns
+/// whether a check was dropped.
 fn drop_further_checks(checks: &mut Vec<HealthCheck>) -> bool {
     let by_agent = checks.iter().filter(|check| check.protocol.is_by_agent());
     let mut probes = by_agent.filter(|check| check.protocol != HealthProtocol::Command);
     let first = probes.next();
-    // Keep checks that differ, so that the scheduler rejects the app.
+    // If the agent's HTTP or TCP checks differ from each other, drop nothing, so that the scheduler
+    // rejects the app.
     if probes.any(|other| Some(other) != first) {
         return false;
     }

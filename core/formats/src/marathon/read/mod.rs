@@ -28,9 +28,9 @@ use alloc::vec::Vec;
 
 /// Chooses the value of a field that has an old and a new spelling, such as `uris` and `fetch`.
 ///
-/// Responses contain both. A client that reads an app, changes one spelling and sends everything
-/// back means the changed one. If both differ from each other and from `current`, returns `Err`
-/// with the new spelling.
+/// Responses contain both spellings. If a client reads an app, changes one spelling and sends
+/// everything back, the changed spelling wins. If the two differ from each other and from
+/// `current`, returns `Err` with the value of the new spelling.
 fn either<T>(
     old: Option<T>,
     new: Option<T>,
@@ -48,8 +48,8 @@ fn either<T>(
     }
 }
 
-/// Reads two spellings of a list. An empty list does not count beside one with items:
-/// marathon-python sends `[]` for all lists that are not set.
+/// Reads the old and the new spelling of a list. If one has items and the other is empty, the empty
+/// one is treated as missing, because marathon-python sends `[]` for every list that is not set.
 fn lists<T>(
     old: &Field<'_>,
     read_old: impl FnOnce(&Field<'_>) -> Vec<T>,

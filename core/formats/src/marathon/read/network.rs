@@ -24,8 +24,8 @@ enum Mode {
 /// Marathon's name for the port of an app that lists none.
 const DEFAULT_PORT_NAME: &str = "default";
 
-/// Replaces the network and the ports of `app`, as far as the object has them. The health checks
-/// and readiness checks must be read already.
+/// Updates the network and the ports of `app` from the fields that `json` contains. Call this after
+/// the health checks and readiness checks have been read.
 pub fn apply(json: &Field<'_>, app: &mut App, current: Option<&App>) {
     read(json, app, current);
     // Marathon always adds a default mapping and names the default port. Tepui does so only for an
@@ -68,7 +68,8 @@ fn read(json: &Field<'_>, app: &mut App, current: Option<&App>) {
     app.require_ports = json.at("requirePorts").flag().unwrap_or(app.require_ports);
     let mappings = mappings(json, app, current);
     if app.network == Network::Host {
-        // Unchanged mappings are left over from the response that the client edited.
+        // Give no hint if the mappings equal the app's current ports: the client then only copied
+        // them from the response that it edited.
         let is_left_over = |ports: &Vec<Port>| current.is_some_and(|own| own.ports == *ports);
         if mappings.is_some_and(|ports| !ports.is_empty() && !is_left_over(&ports)) {
             let text = "portMappings is ignored, because the app is on the host's network: use \
@@ -95,7 +96,7 @@ fn read(json: &Field<'_>, app: &mut App, current: Option<&App>) {
         None if was_host || !json.at("container").is_missing() => app.ports.clear(),
         None => {}
     }
-    // The ports are shown as a part of the container.
+    // The API shows port mappings inside `container`, so the app needs a container.
     app.container.get_or_insert_with(|| Container {
         kind: ContainerKind::Mesos,
         ..Container::default()
@@ -103,7 +104,7 @@ fn read(json: &Field<'_>, app: &mut App, current: Option<&App>) {
     drop_definitions(json, app, current);
 }
 
-/// A mapping whose numbers are chosen at the launch.
+/// Returns a port mapping whose port numbers are chosen when the task is launched.
 fn unnumbered(app: &App) -> Port {
     Port {
         host_port: (app.network == Network::Bridge).then_some(0),
@@ -183,7 +184,8 @@ pub fn new_network(list: &Field<'_>) -> Option<Network> {
     None
 }
 
-/// `USER` without `ipAddress` names no network, so it agrees with every named one.
+/// Whether the old and the new spelling mean the same network. `USER` without `ipAddress` names no
+/// network, so it matches any named network.
 fn same_network(old: &Network, new: &Network) -> bool {
     match (old, new) {
         (Network::Named(old), Network::Named(_)) if *old == [NamedNetwork::default()] => true,
@@ -316,7 +318,8 @@ fn drop_definitions(json: &Field<'_>, app: &mut App, current: Option<&App>) {
     let old = json.at("ports");
     let new = json.at("portDefinitions");
     let (old, new) = lists(&old, numbers, &new, port_definitions);
-    // Answers repeat the service ports of mappings in both, as Marathon 1.4 does.
+    // As in Marathon 1.4, responses repeat the service ports of the mappings in `ports` and
+    // `portDefinitions`. So ignore a list that only repeats the app's known ports.
     let are_news = |ports: &Vec<Port>| {
         let mut known = current.into_iter().chain([&*app]);
         !ports.is_empty() && !known.any(|known| same_numbers(ports, &known.ports))
@@ -325,13 +328,15 @@ fn drop_definitions(json: &Field<'_>, app: &mut App, current: Option<&App>) {
         return;
     };
     let count = app.ports.len();
-    // Marathon 0.13 shows `[0]` until it has assigned the ports.
+    // Give no hint if all ports are zero, because Marathon 0.13 shows `[0]` until it has assigned
+    // the ports.
     if ports.iter().any(|port| *port != Port::default()) {
         let text = "the values in ports and portDefinitions are ignored, because the app is not \
                     on the host's network: use container.portMappings";
         json.hint(&app.id, text);
     } else if current.is_some_and(|own| own.network == app.network && own.ports.len() == count) {
-        // Earlier releases stored no mappings for zeros. The same file must not restart the app.
+        // Earlier releases created no mappings for ports that are all zero. Adding mappings now
+        // would restart the app when an unchanged file is posted again.
         return;
     }
     if app.network != Network::None && count < ports.len() {

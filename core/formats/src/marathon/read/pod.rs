@@ -119,7 +119,8 @@ fn member(json: &Field<'_>, app: &mut App) -> PodContainer {
 }
 
 fn endpoint(json: &Field<'_>, network: &Network) -> Port {
-    // Marathon accepts any name, and published pods have `http`.
+    // Do not reject unknown protocol names: Marathon accepts any name, and published pod
+    // definitions use `http`.
     let names = json.at("protocol").strings();
     let count = names
         .iter()
@@ -145,7 +146,7 @@ fn endpoint(json: &Field<'_>, network: &Network) -> Port {
     port
 }
 
-/// Adds a persistent volume to `app`.
+/// Reads a volume of a pod. If it is a persistent volume, also adds it to `app`.
 fn volume(json: &Field<'_>, app: &mut App) -> PodVolume {
     let name = json.at("name").required().string().unwrap_or_default();
     unsupported(&json.at("external"), "mount it on the agents, and use host");

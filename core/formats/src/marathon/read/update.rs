@@ -30,8 +30,9 @@ pub struct AppPatch {
 pub fn app_update(json: &Field<'_>, path: Option<PathId>, is_partial: bool) -> (PathId, AppUpdate) {
     json.object();
     let id = path.unwrap_or_else(|| change::id(json, &PathId::root()));
-    // An app that was read and is sent back contains its version, too. Some clients drop
-    // `versionInfo`, but they send a complete definition.
+    // A `version` usually requests a revert, but an app that was read and sent back contains its
+    // version too. Recognize that case by `versionInfo` or, because some clients drop that key, by
+    // a complete definition.
     let has = |key| json.value().get(key).is_some_and(|value| !value.is_null());
     let is_complete = ["cpus", "mem", "instances"].into_iter().all(has)
         && ["cmd", "args", "container"].into_iter().any(has);
@@ -39,8 +40,8 @@ pub fn app_update(json: &Field<'_>, path: Option<PathId>, is_partial: bool) -> (
     if !is_whole && let Some(version) = change::version(json) {
         return (id, AppUpdate::Revert(version));
     }
-    // Check types now, because they do not depend on the current definition and have their own
-    // error. The other rules are checked when the patch is applied.
+    // Check the types now, because they do not depend on the current definition and are reported as
+    // a separate kind of error. The other rules are checked when the patch is applied.
     json.check_types(|json| app::apply(json, &mut App::new(id.clone()), ReadContext::default()));
     let patch = AppPatch {
         id: id.clone(),

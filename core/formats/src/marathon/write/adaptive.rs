@@ -12,8 +12,8 @@ use tepui_services::{App, Autoscale, Ratio, Rollout};
 pub fn labels_and_settings(json: &mut Object<'_>, app: &App, instances: u32, with_tepui: bool) {
     let guards = Some(&app.rollout).filter(|rules| **rules != Rollout::default());
     let mut labels = Cow::Borrowed(&app.labels);
-    // The label is the only JSON form of this setting, and an app that was built in code may lack
-    // it.
+    // In JSON, `every_agent` can only be expressed as this label. An app that was built in code may
+    // have the field set but lack the label.
     if app.every_agent && !labels.contains_key(EVERY_AGENT_LABEL) {
         labels
             .to_mut()

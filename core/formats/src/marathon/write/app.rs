@@ -208,8 +208,8 @@ pub(super) fn by_agent(json: &mut Object<'_>, check: &HealthCheck, port: &dyn Fn
     json.put("delaySeconds", Number::seconds(check.delay));
 }
 
-/// Writes the environment variables. `secret` contains the alias for each variable that is a
-/// secret.
+/// Writes the environment variables. `secret` maps each variable that comes from a secret to that
+/// secret's alias.
 pub(super) fn variables(
     json: &mut Object<'_>,
     key: &'static str,

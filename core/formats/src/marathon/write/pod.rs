@@ -59,9 +59,9 @@ fn keys(json: &mut Object<'_>, app: &App, assigned_ports: &[u16], with_tepui: bo
         upgrade: _,
         kill_selection: _,
         unreachable: _,
-        // The scheduler derives it from `role`.
+        // The scheduler derives this field from `role`.
         has_group_role: _,
-        // The containers of a pod have their own values.
+        // In a pod, these settings belong to each container.
         cmd: _,
         args: _,
         cpus: _,
@@ -110,7 +110,7 @@ fn containers(json: &mut Object<'_>, app: &App, pod: &Pod, assigned_ports: &[u16
     });
 }
 
-/// What a pod has in `tepui` when it is shown as an app.
+/// Writes the keys that a pod has under `tepui` when it is listed as an app.
 pub fn additions(json: &mut Object<'_>, whole: &Definition) {
     let Some(pod) = &whole.app.pod else { return };
     json.put("pod", true);

@@ -36,8 +36,8 @@ impl Edit<'_> {
             let mut attempts = status.history.iter().flat_map(|record| &record.attempts);
             attempts.any(|attempt| attempt.task_id == *task_id)
         };
-        // Skip ids that were used before: a late update of the earlier task would be mistaken for
-        // this one's.
+        // Skip task ids that were used before. Otherwise a late status update of the earlier task
+        // would be mistaken for an update of the new task.
         let mut ids = (run.next_task..u32::MAX)
             .map(|number| (number, spec::task_id(job, run, number)))
             .filter(|(_, task_id)| !is_live(task_id) && !is_recorded(task_id));
@@ -122,8 +122,8 @@ impl Edit<'_> {
         gives_up
     }
 
-    /// Handles a task of which the master or the agent has no record. Unless the agent has reported
-    /// on it, the command never ran, and the launch does not count as an attempt.
+    /// Handles a task of which the master or the agent has no record. If the agent has never sent a
+    /// status for the task, the command never ran, and the launch does not count as an attempt.
     pub(in crate::scheduler) fn on_not_delivered(&mut self, task_id: &TaskId, message: &str) {
         let now = self.context.now;
         let Some(run) = self.run_of(task_id) else {
@@ -140,7 +140,8 @@ impl Edit<'_> {
         };
         run.drops = run.drops.saturating_add(1);
         run.counted_agent = None;
-        // The next leader's clock may be behind, so the run must still wait for its scheduled time.
+        // A scheduled run must not start before its scheduled time. That time has passed on this
+        // leader's clock, but the next leader's clock may be behind.
         let earliest = if run.cause.is_scheduled() {
             run.due
         } else {

@@ -1,7 +1,7 @@
 //! Turns scheduled times into runs and results.
 //!
-//! A scheduled time that cannot start yet stays in the calendar, behind the cursor. So a job that
-//! is far behind needs no more memory than one that is on time.
+//! A scheduled time that cannot start yet is not stored as a run: the calendar's cursor just does
+//! not move past it. So a job that is far behind needs no more memory than one that is on time.
 
 use super::{Edit, later, millis};
 use crate::api::run::Round;
@@ -13,8 +13,9 @@ use tepui_core::time::Wall;
 
 /// The smallest effective epsilon. An epsilon of zero could never be met.
 const EPSILON_MIN: Duration = Duration::from_secs(1);
-/// A run that was opened within epsilon may be launched this much later. The rest of the 5 s
-/// tolerance is left for the agent.
+/// A run that was created within the job's epsilon may be launched up to this long after epsilon
+/// has passed. The guarantee allows 5 s, and the remaining time is for the agent to start the
+/// command.
 const LAUNCH_MARGIN: Duration = Duration::from_secs(3);
 
 /// The shortest interval between two batches of a job's scheduled times. It limits the writes that
@@ -34,8 +35,8 @@ fn launch_deadline(status: &JobStatus, run: &Run) -> Option<Wall> {
     let job = &status.job;
     let due = match job.catch_up {
         CatchUp::Never if run.cause == Cause::Schedule => run.due,
-        // Only the latest missed scheduled time runs late. Once the next one is missed too, it
-        // replaces this one.
+        // Only the latest missed time runs late. So this run expires once the following scheduled
+        // time is missed too, which then replaces it.
         CatchUp::One => {
             let from = Wall(run.due.0.saturating_add(1));
             status.calendar()?.due_times(from).next()?
@@ -66,8 +67,8 @@ pub(in crate::scheduler) fn ready_runs(
     })
 }
 
-/// Returns when the job next changes through the passing of time alone. After [`Edit::advance`],
-/// that is later than `now`.
+/// Returns the next time at which the job's state changes without any input, only because time has
+/// passed. After [`Edit::advance`], that time is later than `now`.
 pub(in crate::scheduler) fn next_wake(
     status: &JobStatus,
     now: Wall,
@@ -215,20 +216,23 @@ impl Edit<'_> {
         }
     }
 
-    /// Scheduled times before this one are more than epsilon ago.
+    /// Returns the cutoff for lateness: scheduled times before it lie more than the job's epsilon
+    /// in the past.
     fn late_before(&self) -> Wall {
         let epsilon = millis(epsilon(&self.status.job));
         Wall(self.context.now.0.saturating_sub(epsilon))
     }
 
-    /// Scheduled times before this one were already too late when the current subscription started.
+    /// Returns a cutoff: scheduled times before it were already too late to run when the scheduler
+    /// subscribed to the current master.
     fn leaderless_before(&self) -> Wall {
         let epsilon = millis(epsilon(&self.status.job));
         let since = self.context.subscribed;
         Wall(since.map_or(i64::MAX, |since| since.0.saturating_sub(epsilon)))
     }
 
-    /// Scheduled times before this one never run, according to the job's catch-up policy.
+    /// Returns the cutoff before which scheduled times never run, according to the job's catch-up
+    /// policy. `None` if the policy gives up none of them.
     fn given_up_before(&self) -> Option<Wall> {
         match self.status.job.catch_up {
             CatchUp::Never => Some(self.late_before()),

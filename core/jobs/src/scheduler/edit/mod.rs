@@ -52,8 +52,9 @@ pub(super) struct Edit<'a> {
 impl Edit<'_> {
     /// Opens, skips and closes runs as the current time and the job's state require.
     pub(super) fn advance(&mut self) {
-        // Scheduled times that waited behind a queued run get that run's reason, so handle them
-        // before it is closed.
+        // Handle the scheduled times before closing queued runs. A time that expired while a queued
+        // run blocked it is recorded with the reason why that run could not start, so the run must
+        // still be open.
         self.spend_due_times();
         // A failed run may disable the job, which closes its other queued runs.
         while self.close_queued_runs() {
@@ -81,9 +82,9 @@ impl Edit<'_> {
         self.set_job(job);
         if !is_continued {
             self.begin_schedule(zones);
-            // Editing a schedule must not start a run: the job may have run for this period at its
-            // previous time. A schedule that starts when it is posted is exempt, although its time
-            // has just passed.
+            // Editing a schedule must not start a run for a time that has just passed, because the
+            // job may already have run for this period under its previous schedule. The exception
+            // is a schedule without a start, whose first run is meant to start when it is posted.
             let schedule = self.status.job.trigger.schedule();
             if !schedule.is_some_and(crate::Schedule::starts_at_post) {
                 self.skip_before(self.context.now, Skipped::Past);
@@ -105,7 +106,8 @@ impl Edit<'_> {
     }
 
     fn set_job(&mut self, job: Arc<Job>) {
-        // A parent's success must not start a job that now waits for failures, nor the reverse.
+        // Drop the recorded results of the parents if the job now requires a different result. A
+        // parent's success must not start a job that now waits for failures, nor the reverse.
         let is_still_required = job.after == self.status.job.after || job.after == After::Any;
         let marks = &mut self.status.state.marks;
         marks.retain(|parent, _| is_still_required && job.trigger.has_parent(parent));
@@ -143,8 +145,8 @@ impl Edit<'_> {
         let id = self.take_ids(1);
         let state = &mut self.status.state;
         let inherited = state.inherited_ids;
-        // Keep the scheduled time as a lower bound: the clock may be set back, or the next leader's
-        // may be behind.
+        // A scheduled run must not start before its scheduled time, even if the clock is set back
+        // or the next leader's clock is behind.
         let not_before = if cause.is_scheduled() { due } else { Wall(0) };
         state.runs.push(Run {
             id,
@@ -177,8 +179,9 @@ impl Edit<'_> {
         first
     }
 
-    /// Returns the current time, or a slightly later one if another run already has it. It must be
-    /// unique because task ids contain it.
+    /// Returns the scheduled time for a manual or dependent run: the current time, or a slightly
+    /// later one if another run already uses it. The time must be unique, because task ids contain
+    /// it.
     fn free_due_time(&self) -> Wall {
         let status = &*self.status;
         let is_taken = |due: Wall| {
@@ -192,9 +195,9 @@ impl Edit<'_> {
         times.find(|due| !is_taken(*due)).unwrap_or(now)
     }
 
-    /// Whether a scheduled time may open a run. Late runs start one at a time, even for a
-    /// concurrent job. They do not wait for its other runs, because that would also delay the
-    /// scheduled times behind them.
+    /// Whether a run may be opened for a scheduled time. Late runs start one at a time, even for a
+    /// concurrent job. A late run of a concurrent job does not wait for the job's other runs,
+    /// because that would also delay all later scheduled times.
     fn can_open_scheduled_run(&self, is_late: bool) -> bool {
         let mut runs = self.status.runs().iter();
         self.can_open_run() && !(is_late && runs.any(|run| run.cause == Cause::CatchUp))

@@ -9,7 +9,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::mem::discriminant;
 
-/// How many durations the statistics are based on. They are rewritten with each change of the job.
+/// How many durations the statistics are based on. The number is small, because all durations are
+/// stored again with each change of the job.
 const DURATIONS_MAX: usize = 32;
 
 impl Edit<'_> {
@@ -119,7 +120,8 @@ impl Edit<'_> {
     fn add_to_history(&mut self, record: &Arc<Record>) {
         let status = &mut *self.status;
         let name = &status.job.name;
-        // A long series of skipped scheduled times must not push the runs out of the history.
+        // Merge consecutive results that have the same reason, so that a long series of skipped
+        // times does not push the real runs out of the history.
         if let Some(last) = status.history.back_mut()
             && continues(last, record)
         {

@@ -1,9 +1,10 @@
 //! Starts a job once all its parents have finished with the required outcome.
 //!
-//! Each parent leaves one mark, so extra successes do not accumulate. Parents with a common
-//! ancestor must also have reached the same run of that ancestor. Without this, a parent that
-//! failed once would stay a round behind forever, and the child would start while the other parent
-//! is still running.
+//! When a parent finishes, the child stores a mark for it. There is only one mark per parent, so
+//! extra successes do not accumulate. Parents with a common ancestor must also have reached the
+//! same round, that is, the same run of that ancestor. Without this rule, a parent that failed once
+//! would stay a round behind forever, and the child would start while the other parent is still
+//! running.
 
 use super::Edit;
 use crate::api::run::Round;
@@ -56,7 +57,8 @@ impl Edit<'_> {
         if status.state.marks.is_empty() || status.missing_parents().next().is_some() {
             return;
         }
-        // The marks stay while an earlier run is open.
+        // While an earlier run is unfinished, keep the parents' marks, so that the new run starts
+        // afterwards.
         if !self.can_open_run() {
             return;
         }
@@ -68,7 +70,7 @@ impl Edit<'_> {
         let round = round.into_iter().take(ANCESTORS_MAX).collect();
         self.status.state.marks.clear();
         self.open(self.free_due_time(), Cause::Parents, round);
-        // The round of a disabled job gets its result at once.
+        // If the job is disabled, this records the new run as skipped at once.
         self.close_queued_runs();
     }
 }
@@ -77,8 +79,9 @@ impl crate::JobStatus {
     /// The parents that the job's next round waits for.
     pub fn missing_parents(&self) -> impl Iterator<Item = &JobName> {
         let marks = &self.state.marks;
-        // The target is the latest round in which a parent left its first mark. It does not advance
-        // with later marks, so a slow parent can always catch up.
+        // For each ancestor, find the round that all parents must reach: the latest round among the
+        // parents' first marks. Later marks do not advance this target, so a slow parent can always
+        // catch up.
         let mut target = BTreeMap::new();
         for (ancestor, due) in marks.values().flat_map(|mark| &mark.first) {
             let latest = target.entry(ancestor).or_insert(due);

@@ -214,7 +214,8 @@ fn a_concurrent_job_catches_up_beside_its_other_runs() {
     for due in [300, 600] {
         let late = bench.offer();
         assert_eq!(late[0], id(due, 0, "a"));
-        // The scheduled time that is not late follows the last late one at once.
+        // If the late run for 600 s was the last one, the on-time run for 900 s starts together
+        // with it.
         assert_eq!(late[1..], [id(900, 0, "a")][..usize::from(due == 600)]);
         bench.update(&late[0], Finished);
     }

@@ -43,7 +43,7 @@ fn a_launch_that_was_lost_is_repeated_under_a_new_id() {
     assert_eq!(bench.offer(), []);
     bench.update(&lost, Gone);
     assert_eq!(bench.offer(), [id(0, 1, "a")]);
-    // The master may answer twice.
+    // The master may send the same update twice.
     bench.update(&lost, Gone);
     assert_eq!(bench.offer(), []);
     bench.wait(70);

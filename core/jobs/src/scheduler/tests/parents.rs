@@ -42,7 +42,7 @@ fn marks_survive_a_failover_and_start_the_child_once() {
     assert_eq!(bench.results("end"), [(Outcome::Succeeded, 1)]);
 }
 
-/// Chronos' issue 543.
+/// Regression test for Chronos issue 543.
 #[test]
 fn after_a_failure_the_child_still_waits_for_the_slow_parent() {
     let mut bench = diamond();

@@ -17,15 +17,16 @@ pub struct ResumedTask {
     pub info: Arc<TaskInfo>,
     /// The id of the first task of its group, if it has one.
     pub group: Option<TaskId>,
-    /// Set if the task was killed.
+    /// Set if a kill of the task was requested.
     pub kill: Option<KillRecord>,
     /// The latest state that the agent has received.
     pub reported: TaskState,
 }
 
 impl CommandExecutor {
-    /// Continues with these tasks. Call it before the first input. The driver then reports the
-    /// process of each task as after [`Effect::Start`](super::Effect::Start).
+    /// Resumes these tasks, which are already running. Call this before the first input. The driver
+    /// then reports the process of each task, as it does after
+    /// [`Effect::Start`](super::Effect::Start).
     pub fn resume(&mut self, now: Now, tasks: impl IntoIterator<Item = ResumedTask>) {
         let mut groups = BTreeMap::new();
         for resumed in tasks {
@@ -52,7 +53,7 @@ impl CommandExecutor {
                 ends_with_group: false,
                 reported: resumed.reported,
             };
-            // The agent must not launch the task again.
+            // List the task in the next subscription, so that the agent does not launch it again.
             self.driver.remember(&resumed.info);
             self.tasks.insert(task_id, Box::new(task));
             self.used = true;

@@ -42,8 +42,8 @@ impl CommandExecutor {
     }
 }
 
-/// The message for a task that was killed. It begins as in Mesos, because clients read the exit
-/// status there.
+/// The status message for a task that was killed. It begins with the same words as in Mesos,
+/// because clients parse the exit status from it.
 pub(super) fn killed_with(task: &Task, status: i32) -> String {
     let ended = ended_with(status);
     let watched = task.watched.as_deref();

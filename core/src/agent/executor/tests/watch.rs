@@ -103,7 +103,7 @@ fn failures_do_not_count_before_the_first_success_within_the_grace_period() {
     assert_eq!(states(&is_well(&mut bench, false)), [TaskState::Running]);
     let killed = states(&is_well(&mut bench, false));
     assert_eq!(killed, [TaskState::Running, TaskState::Killing]);
-    // After a success, failures count at once.
+    // After the first successful health check, failures count even within the grace period.
     let (mut bench, _) = running(Mode::Single, health(SECOND * 60));
     is_well(&mut bench, true);
     assert_eq!(states(&is_well(&mut bench, false)), [TaskState::Running]);

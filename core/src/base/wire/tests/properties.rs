@@ -217,7 +217,8 @@ proptest! {
     ) {
         let mut bytes = encode(&all);
         for (at, byte) in changes {
-            // The version stays valid, so that the rest is decoded.
+            // Do not damage the first two bytes. They contain the version, and with an invalid
+            // version the rest would not be decoded.
             let at = 2 + at.index(bytes.len() - 2);
             bytes[at] = byte;
         }

@@ -264,8 +264,8 @@ proptest! {
                 next.without_volumes().unwrap().unreserved_form().unwrap(),
                 base().unreserved_form().unwrap()
             );
-            // A restarted agent must arrive at the same resources from its flags and what it
-            // stored.
+            // A restarted agent must be able to rebuild the same resources from its flags and its
+            // stored reservations and volumes.
             prop_assert_eq!(&base().with_stored_changes(&next.kept()).unwrap(), &next);
             all = next;
         }

@@ -64,8 +64,8 @@ pub struct Finding {
     pub stops_all: bool,
     /// How many agents the cause affects. A cause that is unrelated to agents counts all of them.
     pub agents: usize,
-    /// At most [`NEAREST_MAX`] of the affected agents, sorted by the number of other causes and
-    /// then by how much they lack.
+    /// At most [`NEAREST_MAX`] of the affected agents, those closest to being usable first: sorted
+    /// by how many other causes affect them, and then by how many resources they lack.
     pub nearest: Vec<Near>,
     /// What would help, best first. Each remedy removes this cause, on the agents that it names or
     /// on all agents. Other causes may remain.
@@ -128,7 +128,7 @@ pub enum Cause {
         agents: usize,
         /// How many agents must return.
         needed: usize,
-        /// When offers start in any case.
+        /// When offers start even if too few agents have returned.
         until: Wall,
     },
     /// There are no agents.
@@ -178,9 +178,11 @@ pub enum Cause {
         /// How many offers the framework has on all agents.
         offers: usize,
     },
-    /// The framework declined what is free, and its filters are still valid.
+    /// The framework has declined the free resources, and the offer filters that this set have not
+    /// expired yet.
     Filtered {
-        /// When the first agent may be offered again.
+        /// The earliest time at which the filters on one of the agents expire, so that the agent
+        /// may be offered again.
         first_ends_at: Wall,
     },
     /// The framework uses its offers, but the master or agents reject its tasks.
@@ -202,7 +204,8 @@ pub enum Cause {
     },
     /// The framework's offer constraints exclude agents.
     Excluded,
-    /// The framework's own minimum for offers is not reached, but the general one is.
+    /// The free resources reach the cluster-wide minimum for offers, but not the minimum that the
+    /// framework has set itself.
     OwnMinimum {
         /// The minimum amounts. An offer must contain at least one of them.
         least: Vec<Quantities>,
@@ -220,7 +223,7 @@ pub enum Cause {
     Guaranteed {
         /// What is free in the cluster.
         free: Quantities,
-        /// The roles.
+        /// The roles whose guarantees are not met.
         roles: Vec<Unmet>,
     },
     /// Other frameworks have a smaller share, and are served first.
@@ -232,7 +235,7 @@ pub enum Cause {
         /// The first frameworks in line, at most [`NEAREST_MAX`].
         first: Vec<Rival>,
     },
-    /// Everything is in use.
+    /// All resources of the agent are in use.
     InUse,
     /// The free resources are reserved for other roles.
     Reserved {
@@ -266,9 +269,9 @@ pub enum Cause {
         /// The largest amount of each resource that is free on one agent.
         most: Quantities,
     },
-    /// Ports are taken.
+    /// The ports that the task needs are not free.
     Ports,
-    /// The agent's GPUs are of another model.
+    /// The agent's GPUs are not of a model that the task accepts.
     GpuModel,
     /// Nothing blocks the framework: it receives the next offer. Only frameworks in the same
     /// top-level role may delay it, if they are served first.
@@ -334,7 +337,7 @@ pub enum Remedy {
     },
     /// Bring agents back: restart disconnected ones, reactivate drained and deactivated ones.
     Reactivate {
-        /// The agents that are closest to fitting.
+        /// The agents to bring back: those that come closest to fitting the request.
         agents: Vec<AgentId>,
     },
     /// Start the framework's scheduler again, with the same framework id.
@@ -345,7 +348,7 @@ pub enum Remedy {
     Revive(Role),
     /// Rescind the offers of these frameworks. An offer timeout does this automatically.
     Rescind {
-        /// The frameworks.
+        /// The frameworks whose offers to rescind.
         frameworks: Vec<FrameworkId>,
     },
     /// Remove the framework's filters.
@@ -366,7 +369,7 @@ pub enum Remedy {
         /// The new limits of the resources that must change.
         to: Vec<(Arc<str>, Scalar)>,
     },
-    /// Lower the guarantees of roles to what they have.
+    /// Lower the guarantees of roles to the amounts that these roles currently have.
     LowerGuarantees {
         /// The roles with their new guarantees.
         roles: Vec<(Role, Quantities)>,
@@ -384,14 +387,14 @@ pub enum Remedy {
     Unreserve {
         /// The agent.
         agent_id: AgentId,
-        /// What is free there and reserved for other roles.
+        /// The agent's free resources that are reserved for other roles.
         amounts: Quantities,
     },
     /// Request fewer resources: a task of this size fits on an agent now.
     Shrink {
         /// The agent.
         agent_id: AgentId,
-        /// The size.
+        /// The task size that fits.
         to: Wanted,
     },
     /// Kill tasks that use these amounts on an agent.

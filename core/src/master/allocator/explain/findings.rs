@@ -143,7 +143,7 @@ impl Allocator {
         }
     }
 
-    /// Builds a cause that lies in the framework's own description.
+    /// Builds a cause that results from the framework's own settings.
     fn description_cause(
         &self,
         obstacle: Obstacle,
@@ -226,7 +226,8 @@ impl Allocator {
     fn limits_cause(&self, query: &Query<'_>) -> (Cause, Vec<Remedy>) {
         let bound = &query.quota.bounds[query.bound as usize];
         let terms = self.plain_terms(query);
-        // Agents may provide any of the minimum amounts, so the limits must allow all of them.
+        // An offer must reach one of several alternative minimum sizes, and an agent may provide
+        // any of them. So the suggested limits must allow each alternative.
         let mut need = query.need.clone();
         if terms.wanted.is_none() {
             for least in self.least(&terms) {
@@ -283,7 +284,8 @@ impl Allocator {
         (Cause::Guaranteed { free, roles }, Vec::from([lower, add]))
     }
 
-    /// Which of the causes that concern amounts applies.
+    /// Converts an obstacle about the amount of resources into the cause to report, such as
+    /// `InUse`, `TooSmall`, `TooLarge` or `InPieces`.
     fn size_cause(&self, obstacle: Obstacle, query: &Query<'_>, tally: &Tally) -> Cause {
         match obstacle {
             Obstacle::InUse => return Cause::InUse,

@@ -67,7 +67,8 @@ impl Allocator {
         query
     }
 
-    /// The quotas with the sums that the next cycle will use.
+    /// The quotas, with the sums of free and consumed resources updated as the next cycle will see
+    /// them.
     fn current_quotas(&self) -> Quotas {
         let mut quota = self.quota.clone();
         for bound in 0..quota.bounds.len() {

@@ -140,7 +140,8 @@ impl Query<'_> {
 #[derive(Clone, Debug)]
 struct Trial {
     free: Resources,
-    /// The part of `free` that the sums of quotas do not contain, because it is not free yet.
+    /// The part of `free` that is only hypothetically free. The quotas' sums of free resources do
+    /// not include it.
     uncounted: Quantities,
     /// Resources allocated beyond the agent's total. Releasing them frees nothing.
     deficit: Resources,
@@ -260,8 +261,8 @@ impl Allocator {
                 Failed::Amounts => {
                     self.survey_amounts(query, slot, &mut trial, &mut survey);
                     if agent.filters.groups.is_empty() && !query.quota.is_on() {
-                        // Only filters and quotas are checked after the amounts. Most agents of a
-                        // busy cluster end here.
+                        // The only remaining checks are those of filters and quotas, and neither
+                        // applies to this agent. On a busy cluster, most agents return here.
                         return survey;
                     }
                 }
@@ -324,8 +325,8 @@ impl Allocator {
         possible
     }
 
-    /// Adds the resources that the agent lacks and no change of the terms provides, as if a task
-    /// had finished.
+    /// Adds to the trial the resources that the agent still lacks after all other changes of the
+    /// terms, as if a task had finished and freed them.
     fn top_up(&self, query: &Query<'_>, slot: u32, trial: &mut Trial, survey: &mut Survey) {
         let terms = trial.terms(query, slot);
         let offered = trial.free.iter().filter(|item| terms.includes(item));
@@ -368,7 +369,8 @@ impl Allocator {
         survey.missing = missing;
     }
 
-    /// The amounts that are enough for an offer: what is wanted, but at least the minimum.
+    /// The amounts that an offer must contain: what the task needs, but at least the minimum size
+    /// of an offer.
     pub(super) fn need(&self, terms: &Terms<'_>) -> Quantities {
         let wanted = terms.wanted.map(|wanted| wanted.amounts.clone());
         let mut need = wanted.unwrap_or_default();
@@ -401,15 +403,16 @@ impl Allocator {
         let next = Some((query.now.mono, self.cycle));
         let filters = &self.agents.at(slot).filters;
         if let Some(client) = query.client {
-            // It does not matter which resources are blocked: the client is guaranteed an offer
-            // only after all its filters have expired.
+            // Consider all filters of the client, whichever resources they block: an offer is
+            // certain only after the last filter has expired.
             let blocking = filters.blocking(client, &Resources::EMPTY, |_| true, next);
             let ends = blocking.map(|group| group.expires).max();
             survey.filtered_until = ends.unwrap_or(query.now.mono);
         }
     }
 
-    /// Checks what is left of the offer within the quotas.
+    /// Finds the obstacles that quotas cause, by checking whether the offer is still large enough
+    /// after it is cut down to the quotas.
     fn survey_quotas(&self, query: &Query<'_>, slot: u32, trial: &mut Trial, survey: &mut Survey) {
         // Each of the two checks fails at most once. The third iteration confirms that both pass.
         for _ in 0..3 {

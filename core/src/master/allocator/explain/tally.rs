@@ -56,13 +56,14 @@ pub(super) struct Tally {
     counts: [Count; Obstacle::ALL.len()],
     agents: usize,
     active: usize,
-    /// Active agents with enough free resources, some of which other obstacles may keep back.
+    /// The number of active agents with enough free resources. Other obstacles may still keep these
+    /// resources from the framework.
     roomy: usize,
     /// Agents without obstacles.
     pub(super) ready: usize,
     /// The slots of the first agents without obstacles.
     pub(super) ready_slots: Vec<u32>,
-    /// When the first agent has no filters any more.
+    /// The earliest time at which all filters on one of the agents have expired.
     pub(super) first_filter_ends: Option<Time>,
     /// Free resources that are reserved for other roles, on agents where that is an obstacle.
     pub(super) reserved: BTreeMap<Role, Quantities>,
@@ -77,11 +78,12 @@ pub(super) struct Tally {
     pub(super) most: Quantities,
     /// The largest total amounts of any one agent.
     pub(super) largest: Quantities,
-    /// Kinds of resources on agents where a capability is missing: revocable, shared, refined.
+    /// On the agents where the framework lacks a capability: whether there are revocable resources,
+    /// shared resources, and refined reservations, in this order.
     pub(super) kinds: [bool; 3],
 }
 
-/// Raises each amount in `most` to that in `other`.
+/// Sets each amount in `most` to the maximum of itself and the same resource's amount in `other`.
 fn raise(most: &mut Quantities, other: &Quantities) {
     most.add(&other.saturating_sub(most));
 }

@@ -97,7 +97,7 @@ impl Explanation {
     }
 }
 
-/// Why `all` agents are excluded from offers.
+/// Formats the reasons why agents are excluded from offers. `all` is the number of excluded agents.
 fn set_aside(all: usize, [disconnected, full, down, unlisted]: [usize; 4]) -> String {
     let others = all.saturating_sub(disconnected + full + down + unlisted);
     let parts = [
@@ -111,7 +111,7 @@ fn set_aside(all: usize, [disconnected, full, down, unlisted]: [usize; 4]) -> St
     joined(parts.map(|(count, what)| format!("{count} {what}")))
 }
 
-/// Causes that concern the framework and its role.
+/// Formats the causes that concern the framework and its role.
 fn of_framework(finding: &Finding, agents: &str, now: Wall) -> String {
     let since = |since: &Option<Wall>| {
         let since = since.map(|since| format!(" for {}", between(since, now)));
@@ -185,7 +185,7 @@ fn of_framework(finding: &Finding, agents: &str, now: Wall) -> String {
     }
 }
 
-/// Causes in the framework's description, its tasks or its role's quota.
+/// Formats the causes that result from the framework's settings, its tasks or its role's quota.
 fn of_description(finding: &Finding, agents: &str) -> String {
     let have = by_number(&finding.agents, "has", "have");
     let are = by_number(&finding.agents, "is", "are");
@@ -264,7 +264,7 @@ impl fmt::Display for Remedy {
 }
 
 impl Remedy {
-    /// Remedies that change conditions, quotas or amounts.
+    /// Formats the remedies that change conditions for offers, quotas or amounts.
     fn fmt_amounts(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Remedy::ChangeConstraints => f.write_str("Change the framework's offer constraints."),

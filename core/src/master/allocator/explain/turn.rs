@@ -67,8 +67,8 @@ impl Allocator {
         remedies.extend(weight.map(|(role, to)| Remedy::SetWeight { role, to }));
         Finding {
             cause,
-            // Each framework ahead can take one agent. This framework waits only if they can take
-            // all.
+            // Each framework that comes earlier can take one of the ready agents. So this framework
+            // has to wait only if there are at least as many of those frameworks as ready agents.
             stops_all: ahead.len() >= tally.ready,
             remedies,
             ..nothing

@@ -18,7 +18,7 @@ pub(super) const TOTALS: [&str; 9] = [
     REVOCABLE,
 ];
 
-/// Half of the reserved resources get a second reservation, for a role below.
+/// An agent on which half of the reserved resources get a refined reservation, for a child role.
 pub(super) const REFINED: &str = "cpus:3;mem:512;cpus(a):2;mem(a):64";
 
 /// Like [`REFINED`], and half of the unreserved resources are revocable. This must be the last
@@ -26,8 +26,8 @@ pub(super) const REFINED: &str = "cpus:3;mem:512;cpus(a):2;mem(a):64";
 /// revocable resources from others that a role holds.
 pub(super) const REVOCABLE: &str = "cpus:1;mem:512;cpus(a):2;mem(a):64";
 
-/// Minimum contents of an offer: the default, anything, more than the default, or less of one
-/// resource.
+/// The minimum offer sizes that a framework may set, in order: the default, no minimum, more than
+/// the default, and less than the default for one resource.
 pub(super) const LEAST: [Option<&[&str]>; 4] = [
     None,
     Some(&[]),

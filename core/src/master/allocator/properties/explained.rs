@@ -21,7 +21,8 @@ use proptest::prelude::*;
 /// An upper bound on the number of remedies that one client needs.
 const STEPS_MAX: usize = 24;
 
-/// An upper bound on the number of cycles: more than the number of agents that are too small.
+/// An upper bound on the number of cycles to run. It exceeds the number of agents whose offers may
+/// be too small to use.
 const CYCLES_MAX: usize = 50;
 
 struct Case {
@@ -32,7 +33,8 @@ struct Case {
 }
 
 impl Case {
-    /// Every second allocation is an offer, the others are in use.
+    /// The allocations that count as unanswered offers in this test: every second one. The others
+    /// count as resources in use.
     fn offers(&self) -> Vec<&Allocation> {
         let held = self.pair.model.held.iter();
         let lives = |held: &&Allocation| self.pair.model.frameworks.contains_key(&held.framework);
@@ -65,8 +67,8 @@ impl Case {
         self.pair.real.explain(&question, now)
     }
 
-    /// Whether the next cycle gives the framework something that it can use. With more `cycles`, it
-    /// declines what it cannot use, so that this does not count towards its quota.
+    /// Whether the framework receives a usable offer within `cycles` allocation cycles. After each
+    /// cycle it declines its offers, so that unusable ones do not count towards its quota.
     fn is_served(&self, with_rivals: bool, cycles: usize) -> bool {
         let mut real = self.pair.real.clone();
         if !with_rivals {
@@ -93,8 +95,9 @@ impl Case {
         })
     }
 
-    /// Whether clients that are served first cannot delay the framework. They do if they are in the
-    /// same top-level role, whose share then grows.
+    /// Whether the framework's place in the allocation order is unaffected by allocations to other
+    /// clients. This requires that no role has a quota, and that no other active client is in the
+    /// same top-level role: an allocation to such a client would raise the share of that role.
     fn is_order_fixed(&self) -> bool {
         let real = &self.pair.real;
         let relatives = real

@@ -94,8 +94,8 @@ impl Tree {
         let sort_keys = &self.sort_keys;
         let order = &mut self.nodes.at_mut(parent).order;
         order.remove(from);
-        // Shares only grow within a cycle, so the entry moves back. Searching the whole order is
-        // fast enough.
+        // Shares only grow within a cycle, so the entry can only move towards the back. A binary
+        // search of the whole order is fast enough to find its new place.
         let to = order.partition_point(|other| {
             sort_keys[*other as usize].compare(&sort_key) == Ordering::Less
         });

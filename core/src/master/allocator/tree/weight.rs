@@ -4,9 +4,10 @@ use super::{NodeKind, Tree};
 use crate::resources::{Role, Scalar};
 
 impl Tree {
-    /// The role above `client`, and the smallest weight with which it is served before `rival`.
-    /// `None` if no weight changes that: both are in the same role, or the rival has nothing. Call
-    /// it only after [`Tree::refresh`].
+    /// Computes the smallest weight with which `client` is served before `rival`. Returns the role
+    /// to give that weight to, which is the client's role or an ancestor, and the weight. `None` if
+    /// no weight helps: both are in the same role, or the rival holds no resources. Call it only
+    /// after [`Tree::refresh`].
     pub(in crate::master::allocator) fn weight_to_lead(
         &self,
         client: u32,
@@ -23,7 +24,7 @@ impl Tree {
             return None;
         }
         let milli = node.weight.milli() as f64 * ratio;
-        // The weight is rounded up by one, so that rounding never makes it too small.
+        // Add one thousandth to the weight, so that it is not too small after rounding.
         let weight = Scalar::from_f64(milli / 1000.0).ok()?;
         let weight = weight.checked_add(Scalar::from_milli(1).ok()?)?;
         let role = self.roles.iter().find(|(_, at)| **at == ours);

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Agent {
     pub id: AgentId,
-    /// The description that the registry has.
+    /// The agent's description, as stored in the registry.
     pub info: Arc<AgentInfo>,
     pub run: AgentRun,
     /// The connection of its last registration; `None` while it is disconnected.
@@ -43,7 +43,8 @@ pub struct Agent {
 }
 
 impl Agent {
-    /// Whether `resources` have a volume that this agent does not have in that size.
+    /// Whether `resources` contain a volume that this agent does not have, or has with another
+    /// size.
     pub fn lacks_volume_of(&self, resources: &Resources) -> bool {
         let volumes = resources.filter(|item| item.kind.volume().is_some() && !item.kind.shared);
         !self.total.contains(&volumes.unallocated())
@@ -76,6 +77,6 @@ pub struct Ping {
     pub missed: u32,
     /// The agent's place in the queue of agents to be marked unreachable, if it is queued.
     pub removal: Option<u64>,
-    /// When the agent missed the first of these pings, or lost its connection.
+    /// When the agent missed the first of the unanswered pings, or lost its connection.
     pub silent_since: Option<Wall>,
 }

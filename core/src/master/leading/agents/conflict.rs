@@ -17,7 +17,7 @@ pub enum ConflictKind {
     /// The other host was accepted as the agent, although its volumes may be older than the
     /// agent's.
     Unverified {
-        /// When these volumes were last in use.
+        /// When the volumes on the other host were last in use.
         used_at: Wall,
     },
     /// The other host was refused as a copy before, and the agent has since left the cluster. The
@@ -33,7 +33,8 @@ pub struct Conflict {
     /// The kind of conflict.
     pub kind: ConflictKind,
     /// The agent's description in the registry when the other host asked to register. If the agent
-    /// has left, it is that of the other host.
+    /// has already left the cluster, the registry has no description, and this field equals
+    /// `other`.
     pub registered: Arc<AgentInfo>,
     /// The other host's description.
     pub other: Arc<AgentInfo>,

@@ -32,11 +32,11 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// The maximum number of agents with recorded claims, and of unverified returns. Additional copies
-/// are refused without a report.
+/// The maximum number of agents for which claims by other hosts are recorded, and also of recorded
+/// unverified returns. Beyond that, copies are refused without being reported.
 const AGENTS_MAX: usize = 1_000;
 
-/// How many claims are kept for each agent.
+/// For each agent, the maximum number of other hosts whose claims to its id are recorded.
 const CLAIMS_MAX: usize = 16;
 
 /// The maximum number of pings that a connected agent must answer to prove that it is running.
@@ -46,7 +46,8 @@ const PONGS_MAX: u32 = 32;
 /// few seconds.
 const CLAIM_KEPT: Duration = Duration::from_secs(30);
 
-/// How long an unverified return is reported.
+/// How long a conflict is reported after a host was accepted as an agent although its volumes could
+/// not be verified.
 const UNVERIFIED_KEPT: Duration = Duration::from_secs(3600);
 
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
@@ -78,7 +79,8 @@ impl<'a> Claimant<'a> {
     }
 }
 
-/// The report of the host that this leader accepted as an agent.
+/// What the host that this leader accepted as an agent has reported about its work directory: its
+/// boot, and when its volumes were last in use.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Accepted {
     boot: u64,
@@ -113,7 +115,8 @@ pub struct Duplicates {
     /// have no entry.
     accepted: BTreeMap<AgentId, Accepted>,
     claims: BTreeMap<AgentId, Vec<Claim>>,
-    /// Unverified returns, each with the time at which it expires.
+    /// Agents that were accepted although their volumes could not be verified, each with the time
+    /// at which this report expires.
     unverified: BTreeMap<AgentId, (Conflict, Time)>,
 }
 
@@ -143,7 +146,8 @@ impl Duplicates {
         }
     }
 
-    /// Counts an answer of the connected agent. Returns whether a claim needs another one.
+    /// Counts a ping answer of the connected agent. Returns whether more answers are needed before
+    /// another host's claim to the agent's id can be refused.
     pub(super) fn on_pong(&mut self, id: &AgentId) -> bool {
         let mut needs_more = false;
         for claim in self.claims.get_mut(id).into_iter().flatten() {
@@ -153,7 +157,9 @@ impl Duplicates {
         needs_more
     }
 
-    /// Whether this host had the id before an unverified one, and has volumes that are no older.
+    /// Whether this host is the original agent, which an unverified host has replaced: it has the
+    /// address that was registered before the replacement, and its volumes are at least as recent
+    /// as those of the unverified host.
     fn is_original(&self, id: &AgentId, info: &AgentInfo, used_at: Wall) -> bool {
         let Some((conflict, _)) = self.unverified.get(id) else {
             return false;
@@ -171,7 +177,8 @@ impl Duplicates {
         self.unverified.remove(id);
     }
 
-    /// The claim of this host, which is added if it is new. `None` if there are too many.
+    /// Finds or adds the record of this host's claim to the agent id. `None` if too many claims are
+    /// recorded already.
     fn claim(&mut self, id: &AgentId, claimant: Claimant<'_>, pongs: u32) -> Option<&mut Claim> {
         if self.claims.len() >= AGENTS_MAX && !self.claims.contains_key(id) {
             return None;
@@ -300,7 +307,8 @@ impl Leading {
         if has_moved && self.duplicates.is_original(id, claimant.info, used_at) {
             return Verdict::AcceptOriginal;
         }
-        // The original has run since the refusal, even if it has not stored a later time yet.
+        // This host's volumes were refused as a copy before. The original agent has run since that
+        // refusal, so its volumes are newer, even if it has not stored a later time of use yet.
         if claimant.has_refused_volumes() {
             return Verdict::Refuse(ConflictKind::OlderCopy);
         }
@@ -312,10 +320,12 @@ impl Leading {
             } else if has_moved || was_refused {
                 Verdict::Refuse(ConflictKind::OlderCopy)
             } else if has_booted {
-                // An operator has restored the host itself from a backup.
+                // The volumes are older, at the same address and after a reboot: an operator has
+                // restored the agent's own host from a backup.
                 Verdict::AcceptUnverified(used_at)
             } else {
-                // The report was delayed on an earlier connection.
+                // Same address and same boot, so this is the agent itself. Its time of use is older
+                // only because the report was delayed on an earlier connection.
                 Verdict::Accept
             };
         }
@@ -338,10 +348,12 @@ impl Leading {
         Verdict::Accept
     }
 
-    /// Returns whether the connected agent has proved that it still ran after this host first
-    /// asked. If it has ended, its connection breaks or it misses a ping, which ends the challenge.
+    /// Pings the connected agent to find out whether it still runs while `claimant` asks for its
+    /// id. Returns true once the agent has answered enough pings to prove that. If the agent has
+    /// exited instead, its connection breaks or it misses a ping, and the challenge is over.
     fn challenge(&mut self, index: AgentIndex, claimant: Claimant<'_>, out: &mut Out<'_>) -> bool {
-        // Answers to earlier pings may still be on their way from a process that has ended.
+        // Require more answers than can be in flight: answers to earlier pings may still arrive
+        // from a process that has exited.
         let pongs = self.config.max_agent_ping_timeouts.min(PONGS_MAX) + 2;
         self.plan_expiry(out);
         let agent = &self.agents[index];

@@ -46,7 +46,8 @@ impl Leading {
         self.agents.insert_executor(agent, framework, executor);
     }
 
-    /// As [`Leading::release_tasks_without_volumes`], for executors.
+    /// Stops counting the resources of executors that use a volume which their agent does not have.
+    /// See [`Leading::release_tasks_without_volumes`], which does the same for tasks.
     pub(super) fn release_executors_without_volumes(
         &mut self,
         agent: AgentIndex,
@@ -82,8 +83,9 @@ impl Leading {
         true
     }
 
-    /// Removes a presumed executor after its agent has reported the executor's last task as
-    /// unknown. The launch was lost, so the agent will never report that the executor exited.
+    /// Removes an executor that was kept only because its launch might still be in flight, after
+    /// the agent has reported the executor's last task as unknown. The launch was lost, so the
+    /// agent will never report that the executor exited.
     pub(in super::super) fn remove_presumed_executor(&mut self, task: TaskIndex) {
         let record = &self.tasks[task];
         let (Some(agent), Some(id)) = (record.agent, record.executor_id()) else {
@@ -98,7 +100,7 @@ impl Leading {
         }
     }
 
-    /// The executor of each task on an agent that has not ended.
+    /// The executors of all live tasks on an agent.
     pub(super) fn executors_in_use(
         &self,
         agent: AgentIndex,

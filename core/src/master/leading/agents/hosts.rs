@@ -30,9 +30,10 @@ impl Leading {
         (task.is_launched && is_there && !task.state.is_terminal()).then_some(&task.info)
     }
 
-    /// The task whose secrets a container may receive: the one with `task_id`, or else one of the
-    /// executor. For the agent of a `host`, see [`Self::launched_on_host`]. The outer `None` means
-    /// that the agent is not connected to this leader.
+    /// Finds the live task whose secrets a container may receive: the task with `task_id` or,
+    /// without an id, any task of the executor. If `host` is given, the task must also pass
+    /// [`Self::launched_on_host`]. The outer `None` means that the agent is not connected to this
+    /// leader.
     #[must_use]
     pub fn task_of_container(
         &self,
@@ -92,13 +93,16 @@ impl Leading {
             return Ok(());
         }
         if report.info.host.is_none() {
-            // While a cluster is being secured, an agent may fall back to a plain connection.
+            // The report names no host, because an agent may fall back to an unauthenticated
+            // connection while the cluster is being secured. Keep the host that is already
+            // recorded.
             let report = Arc::make_mut(&mut returning.report);
             Arc::make_mut(&mut report.info).host = known.host;
             return Ok(());
         }
-        // An agent that is not bound to a host yet is adopted. Its nonce identifies it, because
-        // only its own work directory contains the nonce.
+        // An agent that is not bound to a host yet, or whose host was revoked, is bound to this
+        // host. The nonce proves that it is the same agent, because only the agent's own work
+        // directory contains it.
         let is_free = known
             .host
             .is_none_or(|host| self.access.is_revoked(HostId(host)));

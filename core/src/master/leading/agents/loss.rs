@@ -109,7 +109,9 @@ impl Leading {
         self.on_missing_agent_lost();
     }
 
-    /// Stops waiting for agents if none is missing any more. With quotas, offers wait for them too.
+    /// Call this when an agent that was missing since the election is lost. If no other agent is
+    /// missing, cancels the wait for agents, and resumes the offers that were paused because of
+    /// quotas.
     fn on_missing_agent_lost(&mut self) {
         self.retire_reregister_timer();
         if self.agents.recovered().is_empty() {

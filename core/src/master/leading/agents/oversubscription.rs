@@ -36,7 +36,8 @@ impl Leading {
         };
         let shrank = !estimate.contains(&before);
         if shrank {
-            // These offers may contain more than is left.
+            // Rescind the offers with revocable resources, because they may contain more than the
+            // new, smaller estimate.
             let offers = self.offers.of_agent(index).iter().copied();
             let stale = |number: &u64| {
                 let offered = &self.offers[*number].offer.resources;

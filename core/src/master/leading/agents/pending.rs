@@ -29,7 +29,8 @@ pub enum Pending {
     Update { returning: Returning },
     /// An operator marked the agent gone, or the agent was drained with `mark_gone`.
     MarkGone { asked: Option<RequestId> },
-    /// An operator drains, deactivates or reactivates the agent, or its drain is complete.
+    /// Changes the agent's drain or deactivation mark: an operator drains, deactivates or
+    /// reactivates the agent, or its drain is complete.
     Mark { asked: Option<RequestId> },
     /// The agent unregistered, or its machine is down.
     Remove,
@@ -41,12 +42,14 @@ pub struct Returning {
     /// `None` if the connection broke in the meantime.
     pub peer: Option<Peer>,
     pub report: Arc<Reregistration>,
-    /// The agent sent a first registration again, so it must be sent its id.
+    /// Whether the agent must be sent its id, because it repeated its first registration instead of
+    /// re-registering.
     pub tell_id: bool,
 }
 
 impl Returning {
-    /// Whether the report is older than one that the agent's run `run` sent through `peer`.
+    /// Whether this report is older than a report from the agent's run `run` on the connection
+    /// `peer`. Runs are compared first, then connections.
     pub fn is_older_than(&self, run: AgentRun, peer: Option<Peer>) -> bool {
         (self.report.run, self.peer) < (run, peer)
     }

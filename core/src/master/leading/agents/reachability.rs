@@ -79,7 +79,8 @@ impl Leading {
         }
         let is_leaving = self.agents.is_leaving(&self.agents[index].id);
         if is_leaving || self.is_set_aside(index) {
-            // At the end of this input, steps that the registrar rejected are tried again.
+            // Retry this agent's removal or drain at the end of this input, in case the registrar
+            // rejected an earlier attempt.
             self.operator.check_later(&self.agents[index].id);
         }
         self.limit_waiting(index, out);
@@ -116,7 +117,8 @@ impl Leading {
             self.timers.cancel(&Timer::Removal);
             self.end_mass_failure(out.now.mono);
         } else {
-            // This timer must not be due in the current tick, since the limit applies to each tick.
+            // Continue in the next tick, not in this one, because `UNREACHABLE_PER_TICK_MAX` limits
+            // the work of each tick.
             let next_tick = out.now.mono + Duration::from_nanos(1);
             let at = self.removal_permit_at.max(next_tick);
             self.timers.set(Timer::Removal, at);
@@ -131,15 +133,17 @@ impl Leading {
         if missing * 100 > limit * known {
             let full_time = self.reregister_deadline();
             if out.now.mono < full_time {
-                // Only `agent_failover_timeout` has passed. The removal limit applies after the
-                // full `agent_reregister_timeout`.
+                // Only the shorter `agent_failover_timeout` has passed. Keep waiting: the limit on
+                // the share of missing agents applies only after the full
+                // `agent_reregister_timeout`.
                 return self.timers.set(Timer::Reregister, full_time);
             }
             let why = alloc::format!(
                 "{missing} of {known} agents did not return after the election, which is more \
                  than {limit} %: an operator must investigate"
             );
-            // If this master nevertheless remains the leader, it checks again later.
+            // Set the timer again, so that the check is repeated if this master remains the leader
+            // despite the request to step down.
             let at = out.now.mono + self.config.agent_reregister_timeout;
             self.timers.set(Timer::Reregister, at);
             return out.fx.push(Effect::StepDown { why });
@@ -165,7 +169,8 @@ impl Leading {
         self.remove_leaving(agent_id, out);
     }
 
-    /// Removes an agent that has unregistered, once nothing else about it is being stored.
+    /// Removes an agent that has unregistered, once no other registry operation for it is being
+    /// stored.
     pub(in super::super) fn remove_leaving(&mut self, id: &AgentId, out: &mut Out<'_>) {
         if !self.agents.is_leaving(id) || self.agents.pending.contains(id) {
             return;

@@ -17,8 +17,8 @@ use alloc::vec::Vec;
 use core::ops;
 use serde::{Deserialize, Serialize};
 
-/// All agents. Those that the registry has as admitted are either registered with this leader, or
-/// in `recovered`.
+/// All agents. Each agent that is admitted in the registry is either registered with this leader,
+/// or listed in `recovered`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Agents {
     arena: Arena<AgentId, Agent>,
@@ -34,8 +34,8 @@ pub struct Agents {
     removed: Tombstones<AgentId>,
     /// Operations about agents that are being stored.
     pub pending: PendingOperations,
-    /// Agents that unregistered while something else about them was being stored. They are removed
-    /// as soon as that is over.
+    /// Agents that unregistered while another registry operation for them was being stored. They
+    /// are removed as soon as that operation is complete.
     leaving: BTreeSet<AgentId>,
     /// Agent ids by the nonce of their first registration, for all agents that are admitted,
     /// unreachable, or being admitted.
@@ -288,7 +288,7 @@ impl Agents {
         }
     }
 
-    /// Notes that an agent has unregistered.
+    /// Sets or clears the flag that an agent has unregistered and waits to be removed.
     pub fn set_leaving(&mut self, id: &AgentId, leaves: bool) {
         if leaves {
             self.leaving.insert(id.clone());

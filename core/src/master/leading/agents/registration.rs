@@ -64,7 +64,9 @@ impl Leading {
             kept,
             work_dir: work_dir.as_ref(),
         };
-        // A renamed copy of a host gives up the agent's id, but not its volumes.
+        // This work directory belonged to another agent id before. It may be a copy on a renamed
+        // host, which drops the agent's id but keeps its volumes. So check the claim to the
+        // previous id.
         if let Some(former_id) = claimant.work_dir.and_then(|own| own.former_id.as_ref())
             && !self.check_claimant(former_id, claimant, out)
         {
@@ -89,7 +91,8 @@ impl Leading {
         mut report: Reregistration,
         out: &mut Out<'_>,
     ) {
-        // The host cannot be compared until the admission is stored. The agent asks again.
+        // In a secure cluster, the sender's host must be compared with the agent's, which is
+        // possible only once the admission is stored. Ignore this message; the agent retries.
         if self.is_guarded() && self.agents.info(id).is_none() {
             return;
         }
@@ -336,7 +339,8 @@ impl Leading {
         if self.agents.cancel_removal(index) {
             out.probe(Probe::RemovalCancelled);
         }
-        // If the agent is still full, it reports that again.
+        // Reset the flag. If the agent's disk is still full, the agent reports that again after its
+        // registration.
         self.agents.set_full(index, false);
         let peer = self.agents[index]
             .peer

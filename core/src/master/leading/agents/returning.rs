@@ -26,10 +26,12 @@ struct MergeOutcome {
     ended: BTreeSet<FrameworkId>,
     /// Kill messages for tasks that must end.
     kills: Vec<ToAgent>,
-    /// How many tasks had been reported as unreachable or lost, and are back.
+    /// How many of the agent's tasks had been reported to their frameworks as unreachable or lost,
+    /// and are now back.
     returned: usize,
-    /// Whether the registry had the agent as unreachable. Frameworks were informed of that, perhaps
-    /// by an earlier leader, so that this leader has no record of the tasks.
+    /// Whether the registry had marked the agent as unreachable. If so, frameworks were informed of
+    /// it. An earlier leader may have done that, in which case this leader has no record of the
+    /// tasks.
     was_marked: bool,
 }
 
@@ -71,8 +73,9 @@ impl Leading {
             out.probe(Probe::TaskMissingInReport);
         }
         let message = if returning.tell_id {
-            // The agent had no id, so it never ran these tasks. It answers a kill with a terminal
-            // status, which ends the record of the task.
+            // The agent never received its id, so it cannot have run the tasks that are missing
+            // from its report. Send a kill for each: the agent answers with a terminal status,
+            // which removes the task's record.
             let kills = core::mem::take(&mut outcome.missing).into_iter();
             outcome
                 .kills
@@ -379,7 +382,8 @@ impl Leading {
     ) {
         outcome.returned += 1;
         if report.state.is_terminal() {
-            // The agent sends a terminal status itself, because it must be acknowledged.
+            // Send no status from the master. A terminal status must be acknowledged, so the agent
+            // sends it itself.
             return;
         }
         let reason = Reason::AgentReregistered;

@@ -22,7 +22,8 @@ impl Leading {
     ) {
         if let Operation::Prune { unreachable, gone } = operation {
             for id in unreachable {
-                // The registry skips agents that returned before this operation was applied.
+                // Forget only agents that are still unreachable. The registry likewise skips agents
+                // that returned before this `Prune` was applied.
                 if self.agents.unreachable().contains_key(id) {
                     self.forget_unreachable(id, out);
                 }
@@ -66,8 +67,8 @@ impl Leading {
             }
             (operation, Pending::Mark { asked }) => {
                 self.on_marked(operation, asked, out);
-                // If the agent is missing, its time to return may have expired while this was being
-                // stored.
+                // If the agent has been missing since the election, its deadline to re-register may
+                // have passed while this mark was being stored.
                 self.keep_waiting(id, out);
             }
             (Operation::RemoveAgent { agent_id }, Pending::Remove) => {
@@ -209,8 +210,8 @@ impl Leading {
         self.defer_retry(id, out);
     }
 
-    /// Makes sure that a missing agent is marked unreachable in the end. The operation that just
-    /// finished did not decide whether the agent belongs to the cluster.
+    /// Ensures that an agent that is missing since the election is eventually marked unreachable.
+    /// Call this after an operation that did not decide whether the agent belongs to the cluster.
     fn keep_waiting(&mut self, id: &AgentId, out: &Out<'_>) {
         let missing = self.agents.recovered().contains_key(id);
         if missing && self.timers.at(&Timer::Reregister).is_none() {
@@ -226,7 +227,8 @@ impl Leading {
     }
 }
 
-/// Whether the operation was requested by the module `absence`.
+/// Whether the operation concerns frameworks: it names a framework, or records how long masters
+/// have led. The module `absence` handles its result.
 const fn is_about_frameworks(operation: &Operation) -> bool {
     operation.framework_id().is_some() || matches!(operation, Operation::RecordLedTime { .. })
 }

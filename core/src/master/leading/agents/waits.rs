@@ -36,8 +36,8 @@ pub struct AgentWait {
 pub struct Waits {
     is_cold_start: bool,
     next_count_at: Time,
-    /// The end of the wait for a mass failure. It stays until the queue of agents to be marked is
-    /// empty, so that one failure causes one wait.
+    /// When the wait that a mass failure caused is over. The value is kept until no agent is queued
+    /// to be marked unreachable, so that one failure causes only one wait.
     mass_failure: Option<Now>,
 }
 
@@ -104,8 +104,8 @@ impl Leading {
         if let Some(end) = self.waits.mass_failure.take()
             && end.mono <= now
         {
-            // Delay the next count: until their marks are stored, the agents just marked would
-            // still count as unresponsive.
+            // Delay the next count of unresponsive agents. It would still include the agents that
+            // were just marked unreachable, until their marks are stored.
             self.waits.next_count_at = now + self.config.agent_timeout();
         }
     }
@@ -133,7 +133,8 @@ impl Leading {
                 self.postpone_unreachable(next_count_at.min(mono));
             }
             (None, Some(end)) => {
-                // Agents are returning, and the others may be about to. They get their usual time.
+                // The mass failure is over, as agents are returning. The remaining ones may be
+                // about to return too, so give them the usual agent timeout.
                 self.waits.mass_failure = None;
                 let until = now.mono + self.config.agent_timeout();
                 self.postpone_unreachable(until.min(end.mono));

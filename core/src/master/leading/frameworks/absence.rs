@@ -26,14 +26,16 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 impl Leading {
-    /// The total time that masters have led, up to now.
+    /// The total time that the cluster has had a leader, up to now. Failover timeouts are measured
+    /// on this clock.
     fn led(&self, now: Now) -> Duration {
         let own = now.mono.since(self.elected_at.mono);
         self.frameworks.led_before().saturating_add(own)
     }
 
-    /// Starts the framework's failover timeout, which is at least `at_least`. If the registry
-    /// already has the scheduler as absent, the timeout continues where it was.
+    /// Starts the framework's failover timeout, extended to `at_least` if it is shorter. If the
+    /// registry already records the scheduler as absent, the running timeout continues instead of
+    /// restarting.
     pub(in super::super) fn start_failover(
         &mut self,
         index: FrameworkIndex,
@@ -230,7 +232,8 @@ impl Leading {
             out.close(peer);
         }
         if let Some(index) = self.frameworks.find(id) {
-            // The registrar would only reject an immediate retry.
+            // Postpone the framework's removal, because the registrar would reject an immediate
+            // retry as well.
             let retry = out.now.mono + self.config.agent_ping_timeout;
             self.frameworks.postpone_end(index, retry);
         }
@@ -241,8 +244,9 @@ impl Leading {
     fn resume(&mut self, id: &FrameworkId, change: Change, out: &mut Out<'_>) {
         if let Some(index) = self.frameworks.find(id) {
             if !change.held.is_empty() {
-                // The subscription arrived in time, even if the registry took longer than the
-                // timeout. So the framework must not end before the subscription is handled below.
+                // A held subscription arrived before the failover timeout expired, even if the
+                // timeout has passed while it waited for the registry. So postpone the framework's
+                // removal until the subscription is handled below.
                 let soon = out.now.mono + Duration::from_nanos(1);
                 self.frameworks.postpone_end(index, soon);
             }

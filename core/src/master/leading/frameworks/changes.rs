@@ -27,11 +27,11 @@ pub struct Change {
     pub askers: Vec<Asker>,
     /// Subscriptions that arrived while the operation is being stored, in order.
     pub held: Vec<(Peer, Held)>,
-    /// Whether the framework's id was drawn for the first of these subscriptions.
+    /// Whether the framework is new: its id was generated for the first subscription in `held`.
     pub is_new: bool,
 }
 
-/// A subscription that waits.
+/// A subscription that waits until an operation about its framework is stored.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Held {
     pub subscriber: Option<Arc<Subscriber>>,
@@ -74,16 +74,16 @@ impl Changes {
         change.expect("only requested operations are stored or refused")
     }
 
-    /// Adds a request to remove a framework about which something is being stored. Returns false if
-    /// too many wait already.
+    /// Queues a request to remove a framework for which a registry operation is pending. Returns
+    /// false if too many such requests are queued.
     pub fn ask(&mut self, id: &FrameworkId, asker: Asker) -> bool {
         let askers = self.by_framework.get_mut(id).map(|it| &mut it.askers);
         let askers = askers.filter(|askers| askers.len() < ASKERS_MAX);
         askers.map(|askers| askers.push(asker)).is_some()
     }
 
-    /// Holds a subscription to a framework about which something is being stored. Returns false if
-    /// too many wait already.
+    /// Queues a subscription to a framework for which a registry operation is pending. Returns
+    /// false if too many subscriptions are queued.
     pub fn hold(&mut self, id: &FrameworkId, peer: Peer, subscription: Held) -> bool {
         let held = self.by_framework.get_mut(id).map(|it| &mut it.held);
         let Some(held) = held.filter(|held| held.len() < HELD_MAX) else {
@@ -93,7 +93,8 @@ impl Changes {
         true
     }
 
-    /// The id that was drawn for a subscription of this connection that still waits.
+    /// The framework id that was generated for a queued subscription of this connection, if there
+    /// is one.
     pub fn drawn_for(&self, peer: Peer) -> Option<&FrameworkId> {
         let mut new = self.by_framework.iter().filter(|(_, change)| change.is_new);
         let found = new.find(|(_, change)| change.held.first().is_some_and(|held| held.0 == peer));

@@ -40,7 +40,8 @@ pub struct Framework {
 }
 
 impl Framework {
-    /// The framework's scheduler, unless it has all permissions.
+    /// The principal and permissions of the framework's scheduler; `None` if the scheduler has all
+    /// permissions.
     pub fn restricted(&self) -> Option<&Subscriber> {
         let subscriber = self.subscriber.as_deref();
         subscriber.filter(|subscriber| !subscriber.rights.is_admin())

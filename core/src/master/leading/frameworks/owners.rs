@@ -55,7 +55,8 @@ impl Leading {
             }
             Some(id) if self.lacks_owner(id) => self.has_room_for(subscriber)?,
             None if !self.peers.contains_key(&peer) => {
-                // A scheduler repeats its subscription if the answer takes long.
+                // A scheduler repeats its subscription if the answer is slow. Reuse the id that was
+                // generated for its first attempt.
                 let id = match self.frameworks.changes.drawn_for(peer) {
                     Some(id) => id.clone(),
                     None => {
@@ -76,11 +77,14 @@ impl Leading {
         if let Some(owner) = self.frameworks.owner(id) {
             return *owner == subscriber.principal;
         }
-        // The election has checked an instance. An ended framework is refused later, as usual.
+        // An instance of a replicated scheduler was already authorized when it was elected. A
+        // removed framework passes here because a later check rejects it with the usual error.
         if subscriber.is_instance() || self.frameworks.is_removed(id) {
             return true;
         }
-        // Spark's dispatcher names each of its drivers by its own id and a suffix.
+        // Spark's dispatcher gives each of its drivers a framework id that consists of the
+        // dispatcher's own id and a suffix. So allow a new id if the principal owns a framework
+        // whose id is a prefix of it.
         let mut parents = id
             .as_str()
             .match_indices('-')
@@ -90,8 +94,8 @@ impl Leading {
         {
             return true;
         }
-        // The framework has no owner: it was created before the cluster was secured, or the id is
-        // invented.
+        // The framework has no owner: either it was created before the cluster was secured, or the
+        // scheduler has invented the id.
         let is_securing = self.access.mode < Mode::Secure;
         let known = self
             .frameworks

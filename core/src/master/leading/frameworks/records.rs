@@ -33,8 +33,8 @@ pub struct Frameworks {
     ended_max: usize,
     /// Frameworks that ended, as in the registry.
     removed: Tombstones<FrameworkId>,
-    /// Frameworks whose schedulers are absent according to the registry. Each framework ends once
-    /// masters have led for the given total time.
+    /// Frameworks whose schedulers are absent according to the registry, each with the deadline for
+    /// its removal. Deadlines are measured in the total time that masters have led.
     absent: BTreeMap<FrameworkId, Duration>,
     /// The principals that frameworks belong to, as in the registry.
     owners: BTreeMap<FrameworkId, String>,
@@ -94,8 +94,8 @@ impl Frameworks {
         self.removed.contains(id)
     }
 
-    /// Frameworks whose schedulers are absent according to the registry. Each framework ends once
-    /// masters have led for the given total time.
+    /// Frameworks whose schedulers are absent according to the registry, each with the deadline for
+    /// its removal. Deadlines are measured in the total time that masters have led.
     pub fn absent(&self) -> &BTreeMap<FrameworkId, Duration> {
         &self.absent
     }
@@ -237,7 +237,7 @@ impl Frameworks {
         framework.ends_at = Some(ends_at);
     }
 
-    /// Lets a framework whose scheduler is disconnected end at `at` at the earliest.
+    /// Postpones the removal of a framework whose scheduler is disconnected until at least `at`.
     pub fn postpone_end(&mut self, index: FrameworkIndex, at: Time) {
         let ends_at = &mut self.arena[index].ends_at;
         *ends_at = ends_at.map(|before| before.max(at));
@@ -280,13 +280,13 @@ impl Frameworks {
         self.arena[index].asks_all = asks;
     }
 
-    /// Counts a task or executor of the framework that is now on an agent.
+    /// Increments the number of the framework's tasks and executors on an agent.
     pub fn arrive(&mut self, index: FrameworkIndex, agent: AgentIndex) {
         let presence = &mut self.arena[index].presence;
         *presence.entry(agent).or_insert(0) += 1;
     }
 
-    /// Counts a task or executor of the framework that is no longer on an agent.
+    /// Decrements the number of the framework's tasks and executors on an agent.
     pub fn leave(&mut self, index: FrameworkIndex, agent: AgentIndex) {
         let presence = &mut self.arena[index].presence;
         let count = presence

@@ -91,7 +91,8 @@ impl Leading {
             out.close(peer);
             self.on_disconnected(peer, out);
         } else if was_admin {
-            // Offers made to an administrator may have no timeout, so rescind them.
+            // The principal was an administrator until now, and offers to administrators may have
+            // no timeout. Rescind them, so that it cannot hold them forever.
             let numbers = Vec::from_iter(self.offers.of_framework(index).iter().copied());
             self.rescind(&numbers, out);
         }
@@ -158,8 +159,9 @@ impl Leading {
         Ok(())
     }
 
-    /// The principal that the framework's reservations and volumes must name. A replicated
-    /// scheduler does not receive the principal that the master has given to its framework.
+    /// The principal that the framework's reservations and volumes must name. `None` for a
+    /// replicated scheduler: the master assigns a principal to its framework, but does not tell the
+    /// scheduler.
     pub(in super::super) fn signer(&self, framework: FrameworkIndex) -> Option<&str> {
         let framework = &self.frameworks[framework];
         let is_instance = framework

@@ -76,7 +76,8 @@ impl Leading {
         // Only agents have reported this framework, and a compromised agent may have invented its
         // description.
         let is_unverified = self.is_guarded() && !known.has_subscribed;
-        // The principal of a framework with an owner is checked already.
+        // Check that the principal is unchanged. If the framework has an owner, the principal was
+        // already checked against that owner.
         if !is_unverified && self.frameworks.owner(id).is_none() {
             validation::same_principal(&known.info, info).map_err(Reject::Refused)?;
         }
@@ -85,7 +86,8 @@ impl Leading {
         Ok(())
     }
 
-    /// Draws an id that no framework has had. The framework begins when it subscribes with it.
+    /// Generates an id that no framework has had. The framework is created only when a scheduler
+    /// subscribes with this id.
     pub(in crate::master) fn new_framework_id(&mut self) -> FrameworkId {
         self.frameworks.next_id()
     }
@@ -137,7 +139,8 @@ impl Leading {
         self.connect_framework(index, peer, suppressed, out);
         let framework_id = self.frameworks[index].id.clone();
         out.notice(Notice::FrameworkFailedOver { framework_id });
-        // This makes the agents resend at once what the scheduler missed while it was disconnected.
+        // On receiving the framework's description, the agents at once resend the updates that the
+        // scheduler missed while it was disconnected.
         self.send_framework_to_agents(index, out);
     }
 

@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 /// How many roles one framework may have.
 const ROLES_MAX: usize = 1_024;
 
-/// Mesos' text for a subscription under the id of another principal's framework.
+/// Mesos' error message for a subscription under the id of another principal's framework.
 pub(super) const OTHER_PRINCIPAL: &str = "Changing framework's principal is not allowed.";
 
 /// Checks a framework's description.

@@ -15,8 +15,7 @@ impl Leading {
         self.note_wants(index);
     }
 
-    /// Passes to the allocator which agents a framework accepts, and the minimum contents of an
-    /// offer.
+    /// Tells the allocator which agents a framework accepts, and the minimum size of its offers.
     fn note_wants(&mut self, framework: FrameworkIndex) {
         let info = self.frameworks[framework].info.clone();
         let mut is_choosy = false;
@@ -35,8 +34,8 @@ impl Leading {
         self.frameworks.set_choosy(framework, is_choosy);
     }
 
-    /// Updates the allocator for an agent whose description is new: some frameworks may not accept
-    /// it.
+    /// Checks an agent's new description against the frameworks' offer constraints, and tells the
+    /// allocator which frameworks do not accept the agent.
     pub(in super::super) fn apply_offer_constraints(&mut self, agent: AgentIndex) {
         let host = &self.agents[agent].info;
         for framework in self.frameworks.choosy() {

@@ -155,7 +155,8 @@ impl Leading {
             hostname: host.info.hostname.clone(),
             port: host.info.port,
             unavailability,
-            // All of the machine will be down, so no resources are listed, as in Mesos.
+            // The whole machine will be down, so the inverse offer lists no particular resources,
+            // as in Mesos.
             resources: Resources::EMPTY,
         })
     }

@@ -69,8 +69,9 @@ impl InverseOffers {
         asked.is_some_and(|asked| asked.framework == framework && asked.id == *id)
     }
 
-    /// Agent and framework of each valid inverse offer. The error is the number of one that is
-    /// recorded inconsistently, or zero if their count is wrong.
+    /// The agent and the framework of each valid inverse offer. If the records are inconsistent,
+    /// the error is the number of an affected inverse offer, or zero if only the total count of
+    /// inverse offers differs.
     #[allow(clippy::type_complexity)]
     pub fn standing(&self) -> Result<Vec<(AgentIndex, FrameworkIndex)>, u64> {
         let asked = self.by_number.iter();
@@ -90,7 +91,8 @@ impl InverseOffers {
         }
     }
 
-    /// The next agents to handle, at most `max`, in turn.
+    /// Returns the next at most `max` agents with scheduled maintenance, round-robin: each call
+    /// continues after the last agent of the previous call.
     pub fn next_due(&mut self, max: usize) -> Vec<AgentIndex> {
         let after = self.last.map_or(Bound::Unbounded, Bound::Excluded);
         let later = self.due.range((after, Bound::Unbounded));

@@ -363,9 +363,10 @@ impl Leading {
     }
 }
 
-/// What remains of `left` after a task is launched. The task was already checked to fit.
+/// What remains of `left` after a task is launched. The caller has already checked that the task
+/// fits.
 ///
-/// Shared volumes remain: each task that uses one holds its own copy.
+/// Shared volumes are not subtracted, because each task that uses one holds its own copy.
 fn take(left: &Resources, need: &Need) -> Resources {
     let rest = left.checked_sub(&need.task.exclusive());
     let rest = match &need.executor {

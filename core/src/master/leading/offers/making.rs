@@ -28,7 +28,7 @@ pub(in super::super) fn capped(filters: Filters) -> Filters {
     Filters { refuse }
 }
 
-/// The outcome of offers that were not used, or not completely.
+/// The outcome to record for offers that were declined, completely or in part.
 pub(super) fn declined(filters: Filters) -> OfferOutcome {
     let seconds = filters.refuse.as_secs();
     OfferOutcome::Declined {
@@ -37,7 +37,7 @@ pub(super) fn declined(filters: Filters) -> OfferOutcome {
 }
 
 impl Leading {
-    /// Makes sure that the timer for the next allocation cycle is set early enough.
+    /// Sets the allocation timer, so that it fires no later than the next allocation cycle is due.
     pub(in super::super) fn arm_allocation(&mut self, now: Now) {
         let soon = now.mono + self.config.allocation_delay;
         match self.allocation.due(soon) {

@@ -36,7 +36,7 @@ pub struct OfferMemory {
 /// One offer, answered or not.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PastOffer {
-    /// The number of the offer in its id.
+    /// The sequence number that is part of the offer's id.
     number: u64,
     /// The agent.
     pub agent_id: AgentId,
@@ -109,7 +109,7 @@ impl OfferMemory {
             OfferOutcome::Expired => self.expired += 1,
             OfferOutcome::Open | OfferOutcome::Disconnected => {}
         }
-        // Numbers ascend, so the list is sorted by them.
+        // Offer numbers only increase, so `recent` is sorted by number.
         let found = self
             .recent
             .binary_search_by_key(&number, |past| past.number);

@@ -21,7 +21,7 @@ pub struct Pool {
     /// The resources before any operation.
     pub offered: Resources,
     pub left: Resources,
-    /// Volumes that were resized, and the disk space that this released.
+    /// Volumes that this call has resized, and the disk space that the resizing released.
     pub resized: Resources,
     /// The numbers of the offers.
     pub numbers: Vec<u64>,
@@ -40,8 +40,9 @@ impl Pool {
 }
 
 impl Leading {
-    /// Frees the resources that are left over. Those that were not changed count as declined and
-    /// are filtered for a while; converted ones are offered again at once.
+    /// Frees the resources that the accept call did not use. Resources that no operation changed
+    /// count as declined, and get an offer filter. Resources that an operation converted can be
+    /// offered again at once.
     pub(super) fn give_back_rest(&mut self, pool: &Pool, filters: Filters) {
         let used = pool.tasks > 0 || pool.left != pool.offered;
         let outcome = match used {

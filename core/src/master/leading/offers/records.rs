@@ -75,7 +75,8 @@ impl Offers {
     /// Draws a new number and id for an offer or an inverse offer.
     pub fn next_id(&mut self) -> (u64, OfferId) {
         self.last += 1;
-        // Allocate the whole text at once, because an id is created for every offer.
+        // Reserve the string's full capacity at once. This path is hot, because every offer needs
+        // an id.
         let mut text = String::with_capacity(self.prefix.len() + DIGITS_MAX);
         write!(text, "{}-O{}", self.prefix, self.last).expect("text can be written to");
         let id = OfferId::new(&text);

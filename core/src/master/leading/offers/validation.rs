@@ -268,7 +268,8 @@ fn is_compatible(one: &ExecutorInfo, other: &ExecutorInfo) -> bool {
         && *verbatim == other.verbatim
 }
 
-/// Checks the minimum resources of a task group's executor, which does work of its own.
+/// Checks that the executor of a task group has the minimum resources that it needs for its own
+/// work.
 fn group_executor(info: &ExecutorInfo, resources: &Resources) -> Result<(), String> {
     let id = &info.executor_id;
     let least = [

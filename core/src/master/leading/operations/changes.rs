@@ -133,9 +133,10 @@ impl Leading {
         }
     }
 
-    /// Compares the operations of a returning agent with its report. A missing operation never
-    /// reached the agent, unless the agent has reported it before: then its outcome was
-    /// acknowledged.
+    /// Compares the leader's records of operations with the report of a returning agent. If an
+    /// operation is missing from the report, it never reached the agent and is reported as dropped.
+    /// The exception is an operation that the agent has reported before: its outcome was
+    /// acknowledged since.
     pub(in super::super) fn merge_operations(
         &mut self,
         agent: AgentIndex,
@@ -204,8 +205,8 @@ impl Leading {
         for uuid in self.operations.on_agent(agent).clone() {
             let known = self.operations[uuid].status.state;
             match rejection {
-                // An outcome that is known stays valid. It is sent again, as the framework may have
-                // missed it.
+                // The operation already has a terminal state, so keep that state. Send it again,
+                // because the framework may have missed it.
                 Some((state, _)) if state.is_terminal() && known.is_terminal() => {
                     let why = "its agent is gone, and will not report it again";
                     self.send_generated_status(uuid, known, why, out);

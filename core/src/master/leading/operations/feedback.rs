@@ -129,7 +129,8 @@ impl Leading {
                 )
             })?;
         if self.agents[agent].peer.is_none() {
-            // The agent reports the status again when it is back.
+            // The acknowledgement cannot be passed on. The agent sends the status again when it
+            // reconnects, and the scheduler can acknowledge it then.
             return Err(alloc::format!("agent {agent_id} is not connected"));
         }
         let message = ToAgent::AcknowledgeOperation { uuid, update_id };

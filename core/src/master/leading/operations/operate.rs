@@ -117,8 +117,8 @@ impl Leading {
             if !contains_needed(resources) {
                 continue;
             }
-            // An operation on the last copy of a shared volume needs every offer of it
-            // rescinded. Other operations only need enough free resources.
+            // An operation on a shared volume requires that every offer of that volume is
+            // rescinded. For other operations, stop rescinding once enough resources are free.
             if !shared && free.apply(steps).is_ok() {
                 continue;
             }

@@ -1,8 +1,8 @@
 //! Answers an operator's request for a reservation or volume once the agent has reported the
 //! outcome.
 //!
-//! Mesos returns 202 as soon as it has sent the request, so there the reservation may turn out to
-//! be missing.
+//! Mesos instead returns 202 as soon as it has sent the request to the agent, so a reservation that
+//! Mesos has accepted may turn out not to exist.
 
 use super::super::Leading;
 use super::super::out::Out;
@@ -53,8 +53,8 @@ impl Leading {
         }
     }
 
-    /// Called for each ping of an agent. Operators whose operations on the agent have had no
-    /// outcome since the previous ping are answered that it is unknown.
+    /// Called for each ping of an agent. If an operator's operation has had no outcome since the
+    /// previous ping, answers the operator that the outcome is unknown.
     pub(in super::super) fn limit_waiting(&mut self, index: AgentIndex, out: &mut Out<'_>) {
         for uuid in self.operations.on_agent(index).clone() {
             if self.operator.is_overdue(uuid) {

@@ -63,7 +63,8 @@ fn scalars(amounts: &[Amount], kind: &str) -> Result<BTreeMap<String, Scalar>, S
     Ok(scalars)
 }
 
-/// The quota of a configuration. Only the values themselves are validated here.
+/// Builds a quota from the requested guarantees and limits. Validates only the amounts themselves,
+/// not whether they fit the cluster's state.
 fn quota_of(guarantees: &[Amount], limits: &[Amount]) -> Result<Quota, String> {
     check_size(guarantees)
         .map_err(|why| alloc::format!("Invalid 'QuotaConfig.guarantees': {why}"))?;
@@ -130,7 +131,8 @@ impl Leading {
         }
         let offered = self.offered_unreserved();
         for (role, quota) in limited {
-            // Offers to the role do not count as used.
+            // The allocator counts offered resources as consumed. Subtract them, because only
+            // resources in use matter here.
             let mut consumed = self.allocation.allocator().consumed(role);
             if let Some(offered) = offered.get(role) {
                 consumed.sub(offered);

@@ -139,7 +139,8 @@ impl Operator {
         next
     }
 
-    /// Records that a request is answered with the outcome of this operation.
+    /// Records that `request` is to be answered once the agent reports the outcome of the operation
+    /// `uuid`.
     pub fn await_outcome(&mut self, uuid: OperationUuid, request: RequestId) {
         let overdue = false;
         let awaited = Awaited { request, overdue };
@@ -151,8 +152,8 @@ impl Operator {
         Some(self.awaited.remove(&uuid)?.request)
     }
 
-    /// Whether a request still waits for the outcome of this operation, and already did when this
-    /// function was last called.
+    /// Whether a request still waits for the outcome of this operation, and was already waiting at
+    /// the previous call for this operation. Marks the request for the next call.
     pub fn is_overdue(&mut self, uuid: OperationUuid) -> bool {
         let awaited = self.awaited.get_mut(&uuid);
         awaited.is_some_and(|awaited| mem::replace(&mut awaited.overdue, true))

@@ -112,7 +112,8 @@ impl Leading {
         Ok(Course::Begun)
     }
 
-    /// Fails if the framework has not ended, or if an agent may still report tasks of it.
+    /// Checks that a framework is no longer in use. Fails if it has not been removed, or if the
+    /// leader still waits for agents that may report tasks of it.
     pub(in crate::master) fn refuse_in_use(&self, id: &FrameworkId) -> Result<(), Refusal> {
         if self.frameworks.find(id).is_some() {
             let why = format!("its framework has not ended: run `tepui teardown {id}` first");
@@ -168,8 +169,8 @@ impl Leading {
         out.answer(id, result);
     }
 
-    /// At the end of each input, continues the steps and requests that waited for what this input
-    /// changed.
+    /// Called at the end of each input. Continues the agent removals, drains and operator requests
+    /// that were waiting for a change that this input caused.
     pub(in super::super) fn settle(&mut self, out: &mut Out<'_>) {
         for id in self.operator.take_due() {
             self.take_down(&id, out);
@@ -210,7 +211,7 @@ impl Leading {
         self.resume_waiting(agent_id, out);
     }
 
-    /// How many requests of operators are waiting or being stored.
+    /// The number of operator requests that are queued or being stored.
     #[must_use]
     pub fn requests(&self) -> usize {
         let stored = self
@@ -245,8 +246,9 @@ fn agent_of(request: &Request) -> Option<&AgentId> {
     }
 }
 
-/// Whether the request must queue behind other requests. A teardown waits only for its own
-/// framework, and the other exceptions are not stored in the registry.
+/// Whether the request must queue behind other requests that are being stored in the registry. A
+/// teardown need not, because it waits only for operations about its own framework. The other
+/// exceptions store nothing in the registry.
 const fn is_stored(request: &Request) -> bool {
     !matches!(
         request,

@@ -1,5 +1,5 @@
-//! Operators' requests about a framework's tasks, offers and filters. They change only what this
-//! leader has in memory or an agent does, so nothing is stored.
+//! Operators' requests about a framework's tasks, offers and filters. They affect only this
+//! leader's memory or an agent, so nothing is stored in the registry.
 
 use super::super::Leading;
 use super::super::offers::OfferOutcome;

@@ -33,8 +33,8 @@ pub(super) fn check(configs: &[WeightConfig]) -> Result<Operation, Refusal> {
 }
 
 impl Leading {
-    /// Applies changed weights. Existing offers were allocated by the old ones, so all offers are
-    /// rescinded if a subscribed framework is in one of the roles.
+    /// Applies changed weights. Existing offers were allocated under the old weights, so all offers
+    /// are rescinded if any subscribed framework is in a role whose weight was set.
     pub(super) fn on_weights_updated(&mut self, weights: &[(Role, Scalar)], out: &mut Out<'_>) {
         for (role, weight) in weights {
             self.allocation.set_weight(role, *weight);

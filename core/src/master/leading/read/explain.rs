@@ -76,7 +76,8 @@ impl Leading {
         }
     }
 
-    /// Adds to a cause the time since which it has applied.
+    /// Fills in the timestamps of a cause, such as since when it has applied. Only the leader has
+    /// them, not the allocator.
     fn add_times(&self, framework: Option<FrameworkIndex>, cause: &mut Cause, now: Now) {
         match cause {
             Cause::SetAside {
@@ -122,14 +123,14 @@ impl Leading {
         }
     }
 
-    /// When the oldest offer of a framework was made that it has not answered.
+    /// The creation time of the framework's oldest unanswered offer.
     fn oldest_offer(&self, framework: FrameworkIndex) -> Option<Wall> {
         let oldest = self.offers.of_framework(framework).first()?;
         Some(self.offers[*oldest].made_at)
     }
 
-    /// Adds the cause for a framework that receives enough offers, but whose tasks are all
-    /// rejected.
+    /// Adds a finding to the explanation if the framework receives enough offers, but its tasks are
+    /// all rejected.
     fn add_failures(&self, framework: FrameworkIndex, explanation: &mut Explanation) {
         let memory = self.offers.memory(framework);
         if memory.failed_launches == 0 {
@@ -151,7 +152,8 @@ impl Leading {
         explanation.insert(finding);
     }
 
-    /// Adds the cause for a new leader that does not make any offers yet.
+    /// Adds a finding to the explanation if this leader is new and has paused offers until enough
+    /// agents return.
     fn add_pause(&self, explanation: &mut Explanation, now: Now) {
         let Some((agents, needed, until)) = self.allocation.paused() else {
             return;

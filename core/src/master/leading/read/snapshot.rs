@@ -110,7 +110,7 @@ pub struct FrameworkPart {
     pub offers: Vec<Arc<Offer>>,
 }
 
-/// A task that is still kept.
+/// A task that the leader still tracks.
 #[derive(Clone, Debug)]
 pub struct TaskPart {
     /// The task's description.
@@ -256,7 +256,7 @@ impl Leading {
         }
     }
 
-    /// How many frameworks are subscribed, of those that have not ended.
+    /// The number of frameworks whose schedulers are currently subscribed.
     #[must_use]
     pub fn frameworks_connected(&self) -> usize {
         let frameworks = self.frameworks.by_id();
@@ -315,7 +315,7 @@ impl Leading {
         Some(self.agent_part(self.agents.find(id)?))
     }
 
-    /// What a framework was offered lately, and what became of it.
+    /// A framework's recent offers and their outcomes.
     #[must_use]
     pub fn offer_memory(&self, id: &FrameworkId) -> Option<&OfferMemory> {
         Some(self.offers.memory(self.frameworks.find(id)?))

@@ -73,8 +73,9 @@ impl Leading {
         self.update_charge(index, out);
     }
 
-    /// Stops counting the tasks that were launched on a volume which their agent does not have,
-    /// because an operation was lost. Otherwise one volume would be free and used in two sizes.
+    /// Stops counting the resources of tasks that were launched on a volume which their agent does
+    /// not have, because the operation on that volume was lost. Otherwise the allocator would have
+    /// the same volume twice: as free with one size, and as used with another.
     pub(in super::super) fn release_tasks_without_volumes(&mut self, agent: AgentIndex) {
         for index in self
             .tasks

@@ -15,7 +15,8 @@ pub struct History(Arc<[Arc<TaskStatus>]>);
 
 impl History {
     /// Adds a status. If the last status has the same state, the new one replaces it. Returns
-    /// whether the status is worth a notice: it has another state, or the result of a check.
+    /// whether the status should be reported as a notice, which is the case if it has a new state
+    /// or contains the result of a check.
     pub fn note(&mut self, status: &Arc<TaskStatus>) -> bool {
         let checked = [
             Some(Reason::TaskCheckStatusUpdated),

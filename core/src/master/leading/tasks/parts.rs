@@ -1,25 +1,28 @@
-//! Parts of tasks that are equal, stored once. With many tasks, copies of them would be most of the
-//! leader's memory.
+//! Interns the equal parts of tasks, so that each is stored once. With many tasks, separate copies
+//! would take most of the leader's memory.
 
 use crate::resources::Resources;
 use alloc::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
-/// The maximum number of different resources that are kept. When it is reached, all are dropped.
+/// The maximum number of distinct resource sets that are interned. When it is reached, the cache is
+/// cleared.
 const RESOURCES_MAX: usize = 4_096;
 
-/// The resources that tasks have.
+/// A cache of the distinct resource sets of tasks, so that tasks with equal resources share one
+/// copy in memory.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Parts {
     resources: BTreeSet<Resources>,
 }
 
 impl Parts {
-    /// Replaces `resources` by equal ones of an earlier task, if there are any.
+    /// Replaces `resources` by the shared copy from an earlier task with equal resources, if there
+    /// is one.
     pub fn share(&mut self, resources: &mut Resources) {
         if resources.has_volumes() {
-            // Tasks may mount the same volume in different ways, so equal resources may differ
-            // there.
+            // Do not share resources with volumes. Tasks may mount the same volume in different
+            // ways, and the comparison of resources ignores that difference.
             return;
         }
         if let Some(known) = self.resources.get(resources) {

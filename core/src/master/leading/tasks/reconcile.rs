@@ -16,7 +16,8 @@ use alloc::vec::Vec;
 /// The answer for a task that its agent does not have.
 const NOT_ON_AGENT: &str = "Reconciliation: Task is unknown to the agent";
 
-/// The final states of a framework's ended tasks, as far as they are still kept.
+/// The final states of those terminated tasks of a framework that the leader still has in its
+/// history.
 struct Ends(BTreeMap<TaskId, End>);
 
 struct End {
@@ -25,14 +26,14 @@ struct End {
     agent: Option<AgentId>,
     /// Whether the framework received the terminal status.
     is_told: bool,
-    /// Whether this leader had a record of the task. If not, this end answers only requests that
-    /// name the task's agent.
+    /// Whether this leader ever had a record of the task. If not, this final state is used only to
+    /// answer requests that name the task's agent.
     was_known: bool,
 }
 
 impl Ends {
-    /// Collects the ends of tasks for which `wanted` is true. If an id was reused, the latest task
-    /// counts.
+    /// Collects the final states of the tasks for which `wanted` is true. If a task id was reused,
+    /// the latest task with that id counts.
     fn of(tasks: &Tasks, framework: FrameworkIndex, wanted: impl Fn(&TaskId) -> bool) -> Ends {
         let refused = tasks.refused(framework).iter();
         let refused = refused.map(|refused| {
@@ -62,8 +63,9 @@ impl Ends {
         Ends(ends.map(|(id, end)| (id.clone(), end)).collect())
     }
 
-    /// The task's end, if it is final. `LOST` is not: the agent may return with the task.
-    /// `GONE_BY_OPERATOR` is not used either: the answer then depends on the agent's record.
+    /// The terminal state of a task, if that state is definitive. `LOST` is not, because the agent
+    /// may return with the task. `GONE_BY_OPERATOR` is not returned either: for such a task, the
+    /// answer depends on the agent's record.
     fn find(&self, task_id: &TaskId, agent_id: Option<&AgentId>) -> Option<&End> {
         use TaskState as S;
         let end = self.0.get(task_id)?;
@@ -182,8 +184,9 @@ impl Leading {
         if !state.is_terminal() && (unconfirmed || is_back) {
             return out.probe(Probe::ReconcileSilent);
         }
-        // Keep the reason of the last status. This answer may arrive before the update, and only
-        // that reason proves that the task never ran.
+        // Keep the reason `MasterDisconnected` from the task's last status. This answer may reach
+        // the scheduler before that status does, and only this reason proves that the task never
+        // ran.
         let last = record.history.statuses().last();
         let own = last
             .filter(|last| last.state == state)
@@ -254,7 +257,8 @@ impl Leading {
             let state = end.state;
             let reason = Reason::Reconciliation;
             let message = match (&end.agent, end.was_known) {
-                // Repeat the earlier answer.
+                // The leader never had a record of this task, and has answered before that the
+                // agent does not have it. Repeat the message of that answer.
                 (Some(_), false) => NOT_ON_AGENT,
                 _ => "Reconciliation: Latest task state",
             };
@@ -289,9 +293,9 @@ impl Leading {
         }
         let told = self.send_task_status(framework, Arc::new(status), out);
         if told && state == TaskState::Gone {
-            // The scheduler may have sent the same request again already. If the agent becomes
-            // unreachable before that request arrives, the answer must still be that the task is
-            // gone.
+            // Remember this answer, because the scheduler may already have repeated its request. If
+            // the agent becomes unreachable before the repeated request arrives, the answer must
+            // still be that the task is gone.
             let refused = Refused {
                 task_id: task_id.clone(),
                 agent_id: agent_id.cloned(),

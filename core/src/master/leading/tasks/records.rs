@@ -48,9 +48,9 @@ pub struct Tasks {
     /// Tasks on agents that are unreachable, by agent.
     out_of_sight: BTreeMap<AgentId, BTreeSet<TaskIndex>>,
     out_of_sight_next: u64,
-    /// Kills of tasks that no agent has reported yet, because agents are still missing after the
-    /// election. They are sent when the task's agent returns, so that schedulers need not repeat
-    /// them.
+    /// Kill requests for tasks that no agent has reported yet, because agents are still missing
+    /// after the election. Each kill is sent when the task's agent returns, so that schedulers need
+    /// not repeat it.
     early_kills: BTreeMap<(FrameworkId, TaskId), Kill>,
     /// Tasks without a record that schedulers have asked about while their agents were away. If
     /// such an agent returns without the task, the scheduler is told that the task is gone.
@@ -58,7 +58,7 @@ pub struct Tasks {
     pending_queries: BTreeMap<AgentId, BTreeSet<(FrameworkId, TaskId)>>,
     /// How many ended tasks of each framework are kept.
     ended_max: usize,
-    /// How many tasks of each framework are kept whose agents are unreachable.
+    /// For each framework, how many tasks on unreachable agents are kept.
     out_of_sight_max: usize,
 }
 
@@ -150,8 +150,8 @@ impl Tasks {
         index
     }
 
-    /// Makes a task's description share its parts with equal ones: the id and the executor that the
-    /// leader has for its agent, and the resources of other tasks.
+    /// Saves memory by replacing parts of a task's description with equal shared copies: the agent
+    /// id and the executor from the leader's record of the agent, and the resources of other tasks.
     pub fn share_parts(
         &mut self,
         index: TaskIndex,
@@ -172,7 +172,8 @@ impl Tasks {
     /// Saves memory: makes the ids in a status share their text with the task's description.
     pub fn share_ids(&self, index: TaskIndex, status: &mut Arc<TaskStatus>) {
         let info = &self.arena[index].info;
-        // In the simulator, the agent has the same status, and a copy would cost more than the ids.
+        // Skip a status that is shared. In the simulator the agent holds the same `Arc`, and
+        // cloning the status would use more memory than sharing the ids saves.
         let Some(status) = Arc::get_mut(status) else {
             return;
         };
@@ -188,7 +189,7 @@ impl Tasks {
     }
 
     /// Changes a task's state. The caller has checked that the transition is legal. Returns the
-    /// state that it had before, if that was another one.
+    /// previous state, or `None` if the state is unchanged.
     pub fn set_state(&mut self, index: TaskIndex, to: TaskState, at: Wall) -> Option<TaskState> {
         let task = &mut self.arena[index];
         let from = task.state;
@@ -211,8 +212,8 @@ impl Tasks {
         self.arena[index].charged = charged;
     }
 
-    /// Stores a status update that an agent sent and the framework receives. Returns whether it is
-    /// worth a notice, as in [`History::note`].
+    /// Stores a status update that an agent sent and that is forwarded to the framework. Returns
+    /// whether the update should be reported as a notice; see [`History::note`].
     pub fn take_update(&mut self, index: TaskIndex, status: &Arc<TaskStatus>) -> bool {
         let task = &mut self.arena[index];
         task.reported = status.state;
@@ -230,7 +231,8 @@ impl Tasks {
         task.only_reported = false;
     }
 
-    /// Takes over the last status of a task that is new to this leader from the agent's report.
+    /// Restores the health and the history of a task that is new to this leader, from the last
+    /// status in its agent's report.
     pub fn restore(&mut self, index: TaskIndex, status: &Arc<TaskStatus>) {
         let task = &mut self.arena[index];
         task.healthy = status.healthy;

@@ -26,8 +26,8 @@ pub(in super::super) fn role_of(resources: &Resources, framework: &FrameworkInfo
     marked.unwrap_or_else(|| framework.roles.first().cloned().unwrap_or_default())
 }
 
-/// The newer one of the two states in an agent's report: `latest`, unless `told` is already
-/// terminal.
+/// Chooses the task's current state from the two states in an agent's report: `latest`, unless
+/// `told`, the state sent to the framework, is already terminal.
 pub(in super::super) const fn newest(told: TaskState, latest: TaskState) -> TaskState {
     if told.is_terminal() { told } else { latest }
 }
@@ -130,8 +130,8 @@ impl Leading {
         }
     }
 
-    /// Remembers why a task was rejected, unless its offer was rescinded in the meantime, in which
-    /// case a retry may succeed.
+    /// Records why a task was rejected, to explain failed launches later. Rejections for invalid
+    /// offers are not recorded: the offer may just have been rescinded, and a retry may succeed.
     fn remember_rejection(&mut self, framework: FrameworkIndex, rejection: &Rejection) {
         if rejection.reason != Reason::InvalidOffers {
             let failure = Err(rejection.message.as_str());

@@ -36,8 +36,7 @@ pub struct Task {
     /// A kill that is repeated when the agent returns, until the agent reports that it kills the
     /// task.
     pub kill: Option<Kill>,
-    /// The task's key among the framework's tasks on unreachable agents, while its agent is
-    /// unreachable.
+    /// While the task's agent is unreachable: the task's key in the framework's `out_of_sight` map.
     pub lost_as: Option<u64>,
 }
 

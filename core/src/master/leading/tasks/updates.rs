@@ -45,10 +45,13 @@ impl Leading {
             None => {
                 let mut last = self.tasks.ended(framework).iter().rev();
                 let last = last.find(|ended| ended.info.task_id == status.task_id);
-                // The update is stale in two cases: the task was launched again on another agent,
-                // or the agent answers an old request about a task that it has forgotten.
-                // An agent reports all its tasks when it registers. So a task without any record
-                // may be that of an agent that has not returned to this leader yet.
+                // If the task has terminated, the update is stale in two cases: the task was
+                // launched again on another agent, or the agent answers an old request about a task
+                // that it has forgotten.
+                //
+                // If there is no record at all, the update is dropped only in a secure cluster. An
+                // agent reports all its tasks when it registers, so this task may belong to another
+                // agent that has not returned to this leader yet.
                 last.map_or(self.is_guarded(), |ended| {
                     let is_answer = status.update_id.is_none() && ended.state.is_terminal();
                     ended.info.agent_id != *agent_id || is_answer
@@ -84,7 +87,7 @@ impl Leading {
             let reason = if status.state == latest {
                 status.reason
             } else {
-                // The reason describes an earlier state.
+                // The status is older than `latest`, so its reason belongs to an earlier state.
                 None
             };
             self.set_state(task, latest, reason, out);
@@ -106,7 +109,8 @@ impl Leading {
         if !latest.is_terminal() {
             self.find_executor(task, out);
         } else if status.update_id.is_none() {
-            // Only the answer about an unknown task has no id.
+            // A terminal status without an update id is the agent's answer that it does not have
+            // the task. So the launch was lost, and the executor was never started either.
             self.remove_presumed_executor(task);
         }
     }

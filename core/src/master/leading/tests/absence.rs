@@ -50,7 +50,7 @@ fn an_end_is_told_once_it_is_stored_and_the_next_leader_finishes_it() {
     assert_eq!(harness.answers.len(), 1);
     assert_eq!(harness.answers[0].1, Ok(Answer::Done));
     assert_eq!(frameworks(&harness), 0);
-    // The agent did not receive the message; the next leader sends it again.
+    // The agent did not receive the previous leader's message, so the next leader sends it again.
     let mut next = harness.fail_over();
     bring_back(&mut next, &agent, &id);
     let framework_id = id.clone();
@@ -192,7 +192,8 @@ fn a_return_after_an_absence_that_was_stored_is_stored_first() {
     assert_eq!(frameworks(&harness), 1);
 }
 
-/// The one-minute timeout continues: it neither restarts nor becomes the agents' ten minutes.
+/// A framework's one-minute failover timeout continues across changes of leader. It neither
+/// restarts nor is extended to the ten minutes that agents get to re-register.
 #[test]
 fn a_failover_time_out_goes_on_under_the_next_leader() {
     let config = Config {

@@ -229,7 +229,8 @@ fn removals_are_limited_and_an_answer_cancels_one_that_waits() {
         harness.wait(Duration::from_secs(15));
         harness.agent(2, ToMaster::Pong);
     }
-    // One of the two agents answers. The other waits for the rate limit, and is then marked.
+    // One of the two remaining agents answers its pings. The other is marked unreachable as soon as
+    // the rate limit allows.
     assert_eq!(harness.registry.unreachable().len(), 2);
 }
 
@@ -256,7 +257,8 @@ fn the_newer_run_wins_in_whatever_order_they_come() {
     harness.take();
     harness.agent(2, reregister(&id, 1));
     assert_eq!(harness.take(), [Effect::Close { peer: peer(2) }]);
-    // A newer run also wins while the registry is being changed.
+    // A registration from a newer run of the agent also wins over one from an older run while a
+    // registry operation for the agent is pending.
     harness.prompt = false;
     harness.wait(Duration::from_secs(90));
     harness.agent(5, reregister(&id, 4));

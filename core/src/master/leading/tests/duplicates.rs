@@ -75,7 +75,8 @@ impl Host {
         answer(harness, from, ToMaster::Reregister(Arc::new(report)))
     }
 
-    /// Registers as a new agent that has had `id`.
+    /// Registers this host as a new agent whose work directory previously belonged to the agent
+    /// `id`.
     fn is_renamed(self, harness: &mut Harness, id: &AgentId, from: u64) -> Answer {
         let message = ToMaster::Register {
             info: self.info(None),
@@ -108,7 +109,8 @@ fn answer(harness: &mut Harness, from: u64, message: ToMaster) -> Answer {
     answer.expect("the leader answers")
 }
 
-/// The original runs at connection 2. Its copy was made before it last stored the time.
+/// A leader with the original agent on connection 2. `COPY` has a copy of its work directory from
+/// before the original last recorded that its volumes were in use.
 fn with_original() -> (Harness, AgentId) {
     let mut harness = Harness::new(&Config::default());
     let id = harness.register(1);
@@ -124,7 +126,8 @@ fn with_original() -> (Harness, AgentId) {
         used_at: Wall(ORIGINAL.used_at),
     };
     harness.agent(2, message);
-    // The new address was not verified, and is reported for an hour.
+    // The leader could not verify the agent's new address, and reports that as a conflict for an
+    // hour. Wait until the report has expired.
     for _ in 0..370 {
         harness.agent(2, ToMaster::Pong);
         harness.wait(Duration::from_secs(10));
@@ -152,7 +155,8 @@ fn a_copy_is_refused_and_reported_while_the_agent_answers() {
     for copy in [COPY, same_address] {
         let (mut harness, id) = with_original();
         assert_eq!(copy.returns(&mut harness, &id, 3), Answer::Closed);
-        // As many answers may have been on their way from a process that has ended.
+        // Six ping answers do not prove that the original is alive: that many may still have been
+        // in flight from a process that has exited.
         pongs(&mut harness, 2, 6);
         assert_eq!(copy.returns(&mut harness, &id, 4), Answer::Closed);
         pongs(&mut harness, 2, 1);

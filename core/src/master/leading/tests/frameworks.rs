@@ -84,7 +84,7 @@ fn another_scheduler_takes_over_and_the_old_one_is_told() {
     let mut expected = alloc::vec![failed_over(2), close];
     expected.extend(welcome(&harness, 3, &id));
     assert_eq!(harness.take(), expected);
-    // The old scheduler's offers end. The new one immediately gets its own.
+    // The old scheduler's offers are withdrawn. The new scheduler immediately gets new offers.
     assert_eq!(harness.leading.summary().offers, 0);
     assert_eq!(harness.offers().len(), 1);
     // A delayed retry of the old scheduler is rejected.
@@ -216,7 +216,8 @@ fn ended_frameworks_are_kept_up_to_a_bound() {
         harness.call(peer, Call::Teardown);
     }
     assert_eq!(harness.leading.snapshot().frameworks_ended.len(), 2);
-    // Frameworks that are no longer listed are rejected too.
+    // A removed framework is rejected even after it was dropped from the list of completed
+    // frameworks.
     let refused = harness.ask(20, again(&framework_id("1.1-0000")));
     assert!(refused.is_err());
 }

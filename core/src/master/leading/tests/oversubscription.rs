@@ -41,7 +41,8 @@ fn estimates_are_offered_to_frameworks_that_accept_them() {
     harness.subscribe(3, info);
     let both = own.checked_add(&revocable("cpus:2")).unwrap();
     assert_eq!(harness.offers()[0].resources, both);
-    // The offer is rescinded, as there is less left than it contains.
+    // The new estimate is smaller than the revocable resources in the offer, so the offer is
+    // rescinded and replaced.
     estimate(&mut harness, revocable("cpus:1"));
     let less = own.checked_add(&revocable("cpus:1")).unwrap();
     assert_eq!(harness.offers()[0].resources, less);
@@ -67,7 +68,7 @@ fn nothing_of_a_full_agent_is_offered() {
     harness.agent(1, room(true));
     assert!(!offered(&mut harness).is_empty());
     harness.agent(1, room(false));
-    // An agent that is still full reports that after each registration.
+    // An agent whose disk is still full reports that again after each registration.
     harness.agent(3, reregister(&id, 2));
     assert!(!offered(&mut harness).is_empty());
 }

@@ -192,8 +192,8 @@ fn nobody_is_answered_while_agents_are_missing() {
     assert_eq!(told_states(&next.take()), [TaskState::Gone]);
     next.call(4, ask("t", Some(&back)));
     assert_eq!(told_states(&next.take()), [TaskState::Gone]);
-    // Once the missing agent is marked unreachable, the leader answers questions about these tasks
-    // again.
+    // Once the missing agent is marked unreachable, the leader again answers reconciliation
+    // requests for tasks that may be on that agent.
     for _ in 0..600 {
         next.agent(1, ToMaster::Pong);
         next.wait(Duration::from_secs(1));

@@ -205,7 +205,7 @@ fn a_launch_on_its_way_is_the_agents_to_decide() {
     let offer = harness.offers()[0].id.clone();
     harness.accept(2, &offer, &[task("t", &agent)]);
     harness.take();
-    // The agent sent its report before it received the launch.
+    // The agent sent its report before it received the launch, so the report lacks the task.
     back(&mut harness, 1, &agent, [].into());
     let said = harness.take();
     assert_eq!(told_states(&said), []);
@@ -261,8 +261,8 @@ fn a_task_tried_again_elsewhere_runs_once() {
     };
     assert!(said.contains(&to_agent(4, kill)));
     assert_eq!(told_states(&said), []);
-    // The framework has launched this task again on the second agent. So the end of the first one
-    // is not reported to the framework.
+    // The framework has launched the same task id again on the second agent. So the kill of the old
+    // task on the first agent is not reported to the framework.
     let killed = status("t", &first, TaskState::Killed, Some(5));
     harness.update(4, &framework, killed);
     assert_eq!(told_states(&harness.take()), []);

@@ -173,7 +173,8 @@ fn a_revoked_host_and_an_agent_without_a_certificate_are_refused() {
         harness.agent(8, registration(host, 8));
         assert_eq!(harness.registry.registered_as(8), None);
     }
-    // The work directory joins again as another host.
+    // The stolen agent's work directory is used on a host that has joined with a new identity. It
+    // is accepted only with the agent's nonce.
     let mut report = report_of(Some(5), &stolen, Vec::new());
     assert!(
         !returns(&mut harness, 9, report.clone()),
@@ -271,8 +272,10 @@ fn a_reported_task_ends_no_other_and_has_no_right_to_secrets() {
     assert!(!harness.said.iter().any(kills));
 }
 
-/// A new leader has no record of where tasks were launched. The manual describes this limit and how
-/// to recover.
+/// A new leader has no record of where tasks were launched, so a stolen agent that returns first
+/// can claim another agent's task. The honest agent gets its task back once the stolen agent is
+/// marked gone and the honest one re-registers. The manual describes this limitation and the
+/// recovery.
 #[test]
 fn a_claimed_task_is_its_own_agents_again_once_the_claimant_is_gone() {
     let (harness, honest, stolen, framework) = cluster();

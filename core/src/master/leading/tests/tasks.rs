@@ -158,8 +158,8 @@ fn an_update_waits_at_its_agent_while_the_scheduler_is_away() {
     let finished = status("t", &agent, TaskState::Finished, Some(3));
     harness.update(1, &framework, finished.clone());
     assert_eq!(harness.take(), []);
-    // The scheduler is disconnected and receives no update. Still, the master uses it: the task has
-    // ended, so the task's resources are free.
+    // The scheduler is disconnected and does not receive the update. The master still applies it:
+    // the task has terminated, so its resources are free.
     assert_eq!(harness.used(&agent), resources(""));
     harness.subscribe(3, framework_info(Some(framework.as_str())));
     harness.update(1, &framework, finished);

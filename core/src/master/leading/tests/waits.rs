@@ -42,8 +42,8 @@ fn return_agent(harness: &mut Harness, ids: &[AgentId], from: u64) {
     harness.agent(from, ToMaster::Reregister(Arc::new(report)));
 }
 
-/// Lets seconds pass in which only the first `answering` agents answer. Returns how many agents are
-/// unreachable then.
+/// Advances the clock by `seconds`, while only the first `answering` agents answer pings. Returns
+/// how many agents are unreachable afterwards.
 fn pass(harness: &mut Harness, seconds: u64, answering: u64) -> usize {
     for _ in 0..seconds {
         for from in 1..=answering {

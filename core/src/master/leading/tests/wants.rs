@@ -54,7 +54,8 @@ fn a_framework_is_offered_the_agents_that_it_wants() {
     plain.id = Some(harness.subscribe(3, wants(&plain, "blue")));
     assert_eq!(hosts(&mut harness), ["blue"]);
     harness.take();
-    // The rule also applies to agents that register later, and can be removed again.
+    // The offer constraint also applies to agents that register later, and the framework can remove
+    // it again.
     add_agent(&mut harness, 4, "red");
     add_agent(&mut harness, 5, "blue");
     assert_eq!(hosts(&mut harness), ["blue"]);

@@ -55,8 +55,8 @@ impl Lease {
         answered.is_some_and(|at| now.since(*at) < length)
     }
 
-    /// Extends the lease. It starts at the latest time `t` such that a quorum has answered messages
-    /// that were sent at `t` or later.
+    /// Extends the lease. It is measured from the latest time `t` such that a quorum has answered
+    /// messages that were sent at `t` or later.
     pub fn renew(&mut self, now: Time, membership: &Membership) {
         let mut best = None;
         for since in self.answered.values().copied().chain([now]) {

@@ -161,8 +161,8 @@ impl Election {
             .is_some_and(|(to, at)| to != candidate && now.since(at) < config.lease_timeout)
     }
 
-    /// This master gave another one its promise or pre-vote. It does not campaign for at least
-    /// `wait`, so that the other one can be elected.
+    /// Call this after this master gave another master its promise or pre-vote. This master then
+    /// does not campaign for at least `wait`, so that the other master can be elected.
     pub fn yield_to_other(&mut self, now: Time, config: &Config, wait: Duration) {
         let spread = self.rng.between(Duration::ZERO, config.campaign_retry);
         self.suspect_at = self.suspect_at.max(now + wait + spread);
@@ -176,8 +176,8 @@ impl Election {
         self.pre_vote = None;
     }
 
-    /// Starts a pre-vote at once, unless one is open: the entries that this master had to learn
-    /// first are learned.
+    /// Starts a pre-vote at once, unless one is open. Call this when this master has caught up on
+    /// the entries that it had to learn before it could campaign.
     pub fn retry_now(&mut self, now: Time) {
         if self.pre_vote.is_none() {
             self.suspect_at = now;

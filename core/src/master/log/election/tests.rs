@@ -70,8 +70,9 @@ fn a_silent_leader_is_suspected_within_bounds_and_a_broken_link_hastens_it() {
     assert!(election.deadline() >= at(1070) + low);
 }
 
-/// The candidate's own disk may be slow: then it is elected long after it got this promise, and
-/// acts until its lease ends.
+/// After a promise, this master keeps other candidates waiting for a while. If the disk of the
+/// promised candidate is slow, that candidate is elected long after it got the promise, and then
+/// acts until its lease expires.
 #[test]
 fn a_promise_keeps_other_candidates_waiting_while_a_lease_may_follow_from_it() {
     let config = config(3);

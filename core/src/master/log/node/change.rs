@@ -21,9 +21,9 @@ use serde::{Deserialize, Serialize};
 /// How long a leader sends heartbeats to a new master after the last request to add it.
 const LEARNER_KEPT: Duration = Duration::from_secs(10);
 
-/// The state of a removed master. Its vote may be one of those that chose its removal. The others
-/// may need this vote again until a majority of them has learned the removal, so the master keeps
-/// answering until then.
+/// The state of a master that was removed from the cluster. Its own vote may have helped to choose
+/// the removal, and the remaining masters may need that vote again until a majority of them has
+/// learned the removal. So the master keeps answering until then.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(in crate::master::log) struct Retirement {
     through: Position,
@@ -49,9 +49,9 @@ impl Node {
         out.fx.push(Effect::Changed { token, state });
     }
 
-    /// This leader is to be removed. It steps down, so that another master can lead and remove it:
-    /// a leader always needs its own vote, which must not count any more then. If too few of the
-    /// other masters answer, it continues to lead.
+    /// Handles a request to remove this leader itself. A leader always needs its own vote, which
+    /// would no longer count after the removal. So it steps down, and the next leader removes it.
+    /// If too few of the other masters answer, it continues to lead instead.
     fn hand_over(&mut self, out: &mut Out<'_>) -> ChangeState {
         let lives = self.replica.lives.clone();
         let lacking = match self.replica.membership.without(out.me, lives) {
@@ -254,7 +254,8 @@ impl Node {
         self.election.close();
         self.joiner.asked = Votes::default();
         if alone {
-            // There is no other master to ask whether this disk lost records.
+            // This is the only master, so no other master can check whether its disk has lost
+            // records.
             self.replica.confirmed = true;
             self.consider_return(out);
         }
@@ -292,8 +293,8 @@ impl Node {
         leading.learners.retain(|id, _| !membership.contains(*id));
         leading.fences.restart(out.now);
         leading.lease.renew(out.now, &membership);
-        // The leader sends this only once. A removed master that does not receive it learns of its
-        // removal later, from the answers to its own requests.
+        // Tell the removed masters that their removal is chosen. The leader sends this message only
+        // once; a master that misses it finds out later, from the answers to its own requests.
         let through = self.replica.learned_through;
         let digest = self.replica.history.last();
         for gone in previous
@@ -350,8 +351,9 @@ impl Node {
         out: &mut Out<'_>,
     ) {
         if self.retirement.is_some() {
-            // Only answers of current masters count. The known ones may have been replaced and
-            // stopped in the meantime, so fetch the latest membership.
+            // This master was removed, and only answers of current members count towards its
+            // retirement. The members that it has learned of may have been replaced and stopped
+            // since, so fetch the latest membership.
             self.fetch.want(from, learned_through);
             self.drive_fetch(out);
         }

@@ -66,7 +66,7 @@ impl Node {
     /// Requests a snapshot from the owner once enough entries were applied since the last one.
     pub(super) fn consider_snapshot(&mut self, out: &mut Out<'_>) {
         if core::mem::take(&mut self.replica.history.has_left_version_1) {
-            // Force a snapshot to replace the files of wire version 1 at once, because the previous
+            // Force a snapshot now, so that the files of wire version 1 are replaced: the previous
             // release cannot read them.
             self.replica.applied_bytes = SNAPSHOT_AFTER_BYTES;
         }
@@ -152,7 +152,8 @@ impl Node {
         self.consider_return(out);
     }
 
-    /// The first entry that is kept although the snapshot up to `through` contains it.
+    /// The first position whose entry is retained although the snapshot up to `through` already
+    /// contains it.
     fn first_retained(&self, through: Position) -> Position {
         let entries = &self.replica.entries;
         let lowest = Position(through.next().0.saturating_sub(self.config.retain).max(1));
@@ -162,9 +163,10 @@ impl Node {
         let too_many = newest_first.find(|position| {
             let entry = entries.at(*position);
             bytes += entry.map_or(0, |entry| entry.action.weight_bytes());
-            // Do not keep converted entries. A master of the previous release would compute
-            // different digests for them, and appear to have diverged. Without the entries it
-            // receives the snapshot, which contains the digest.
+            // Do not retain entries that were converted from wire version 1. A master of the
+            // previous release would compute different digests for them, and appear to have
+            // diverged. If the entries are gone, that master receives the snapshot instead, which
+            // contains the digest.
             let is_converted = self.replica.history.at(*position) == Some(DIGEST_OF_VERSION_1);
             is_converted || bytes > RETAINED_BYTES_MAX
         });

@@ -31,14 +31,15 @@ pub(in crate::master::log) struct Comparison {
 }
 
 impl Node {
-    /// Sets what computes the digests that are compared.
+    /// Sets the [`Reader`] that computes the digests of the log's history.
     pub(in crate::master) fn digest_with(&mut self, reader: Reader) {
         self.replica.history.reader = reader;
     }
 
-    /// Compares the history of `from` with this master's. `digest` is the digest of `from` up to
-    /// `position`. If the digests differ, requests the other digests of `from` and returns false.
-    /// Returns true if this master has no digest for `position`.
+    /// Compares the history of the master `from` with this master's, given the `digest` of `from`
+    /// at `position`. If the digests differ, requests that master's recent digests for a full
+    /// comparison, and returns false. Returns true if they are equal, or if this master has no
+    /// digest for `position`.
     pub(super) fn agrees(
         &mut self,
         from: MasterId,
@@ -141,7 +142,7 @@ impl Node {
             self.halt(Fatal::Diverged { position, from }, out);
         } else if !core::mem::replace(&mut self.replica.diverged, true) {
             self.election.close();
-            // Drop the open fetch: no answer to it must be learned any more.
+            // Cancel the pending fetch, because a diverged replica must not learn any more entries.
             self.fetch = Fetch::default();
             out.notice(Notice::Diverged { position, from });
         }

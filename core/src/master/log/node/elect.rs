@@ -27,7 +27,8 @@ impl Node {
     /// leader has promised, so that it stops before this master begins.
     pub(super) fn take_over(&mut self, out: &mut Out<'_>) {
         let follows = self.is_current() && self.election.hears_leader(out.now, &self.config);
-        // A higher promise shows that another master is taking over already.
+        // If this replica has promised a higher ballot than its leader's, another master is already
+        // taking over.
         let is_first = self.replica.promised <= self.election.following();
         if !follows || !is_first || !self.may_campaign() {
             return;
@@ -123,8 +124,8 @@ impl Node {
                 Some(Action::Membership(membership)) => Some(membership),
                 _ => None,
             };
-            // A membership of epoch zero comes from wire version 1. Its masters get their first
-            // real membership below.
+            // A membership of epoch zero was migrated from wire version 1, and does not count as
+            // the cluster's first. Such a cluster gets its first real membership below.
             founded |= adopted.is_some_and(|next| next.epoch() > 0);
             let changed = adopted.is_some_and(|next| !coordinator.under.same_voters(next));
             let action = planned.unwrap_or(Action::Nop);
@@ -134,8 +135,8 @@ impl Node {
             });
             position = position.next();
             if changed {
-                // What was accepted after this membership is known only to its own masters. So the
-                // new leader must ask them first.
+                // Stop at this change of the membership. Values after it were accepted by the
+                // masters of the new membership, so this leader must first get promises from them.
                 break;
             }
         }
@@ -189,8 +190,8 @@ impl Node {
         }
         let lone = self.replica.membership.quorum() == 1;
         if out.now >= leading.lease.until() && !lone {
-            // The promises are too old for a lease. If they are still valid, answers to heartbeats
-            // will make the lease valid.
+            // The promises are too old to give this coordinator a lease. If no acceptor has
+            // promised a higher ballot since, the answers to its heartbeats will provide the lease.
             return;
         }
         leading.acting_since = Some(out.now);
@@ -232,7 +233,8 @@ impl Node {
         }
     }
 
-    /// The owner cannot lead. Steps down, and waits so that another master can be elected first.
+    /// Handles the owner's request to stop leading. Steps down, and delays the next campaign so
+    /// that another master can be elected first.
     pub(super) fn step_down(&mut self, out: &mut Out<'_>) {
         if self.coordinator.is_some() {
             self.demote(Demotion::SteppedDown, out);

@@ -27,8 +27,8 @@ impl Node {
         };
         let membership = &self.replica.membership;
         if leading.changing.is_some() {
-            // This incarnation would be missing in the membership in flight, which lists all that
-            // were recorded before it. The joiner will repeat its request.
+            // A membership change is in flight. It lists all incarnations that were recorded before
+            // it, and would lack this one. Ignore the request; the joiner will repeat it.
             return;
         }
         if !membership.contains(from) {

@@ -69,8 +69,8 @@ impl Node {
         if !self.accept_leader(from, ballot, out) {
             return;
         }
-        // This is the leader's latest incarnation. An earlier one had a lower ballot, which
-        // `accept_leader` rejects.
+        // The heartbeat comes from the leader's latest incarnation: an earlier incarnation would
+        // have a lower ballot, which `accept_leader` rejects.
         let seen = &mut self.replica.seen;
         seen.record(from, incarnation, written, true);
         self.learn(from, ballot, (learned_through, digest), out);
@@ -239,8 +239,9 @@ impl Node {
         };
         out.send(from, reply);
         if !self.replica.votes() && learned_through > self.replica.learned_through {
-            // This master asks the current masters about lost records before it votes again. It may
-            // have missed a change of the masters, so it catches up first.
+            // This replica may not vote yet, and the sender has learned more. Catch up first: the
+            // replica must ask the current members whether its disk has lost records, and it may
+            // have missed a change of the membership.
             self.fetch.want(from, learned_through);
             self.drive_fetch(out);
         }
@@ -299,8 +300,8 @@ impl Node {
         {
             PreVoteStep::Ignored | PreVoteStep::Wait => {}
             PreVoteStep::Campaign => {
-                // A quorum has granted the pre-vote. So the leader that other masters have named is
-                // not followed by any quorum.
+                // A quorum has granted the pre-vote. So even if some master has named a leader in
+                // its answer, no quorum follows that leader.
                 self.set_leader(None, out);
                 self.campaign(out);
             }

@@ -28,14 +28,14 @@ pub(in crate::master::log) struct Joiner {
     pub returning: bool,
     /// How many records of this incarnation were on the disk when the node started.
     pub found: u64,
-    /// The voters that have answered that they have seen no more records of this incarnation than
-    /// the disk contained at the start.
+    /// The voters that have confirmed that this disk lost no records: they have seen no more
+    /// records of this incarnation than the disk contained at the start.
     pub asked: Votes,
     /// Replicas outside the known membership that requested this one's status. They may have been
     /// added by a change that this disk has lost, and may be the only ones that still have that
     /// change.
     callers: BTreeSet<MasterId>,
-    /// Whether the notice was sent that too few masters vote.
+    /// Whether the `TooFewVotes` notice was already emitted.
     has_warned: bool,
 }
 
@@ -136,7 +136,8 @@ impl Node {
             self.fetch.want(from, learned_through);
             return self.drive_fetch(out);
         }
-        // Ignore answers to an earlier incarnation. When it asked, this disk still had its votes.
+        // Ignore the answer if this replica already votes, or if it answers a request of an earlier
+        // incarnation. Such a request was sent before this disk lost its votes.
         if self.replica.votes() || incarnation != self.replica.incarnation {
             return;
         }
@@ -189,8 +190,8 @@ impl Node {
         if self.replica.next_status.is_some() {
             return;
         }
-        // If the log contains a membership, masters have voted, whatever the peers report. Besides,
-        // this master may not be a member yet, and then `others` is wrong.
+        // If the log contains a membership, the cluster is not new, whatever the peers report. This
+        // master may not even be in that membership yet, in which case `others` below is wrong.
         let founded = self.replica.membership.epoch() > 0;
         let others = self.replica.membership.count() - 1;
         let statuses = || self.joiner.statuses.values().copied();

@@ -134,7 +134,7 @@ impl Node {
         node
     }
 
-    /// The number of this master.
+    /// The id of this master.
     #[must_use]
     pub fn me(&self) -> MasterId {
         self.config.me
@@ -201,8 +201,9 @@ impl Node {
         self.replica.learned_through
     }
 
-    /// The last position that another master is known to have learned; zero if it has not told this
-    /// one yet. A leader learns it with each acceptance, other masters only when they need entries.
+    /// The last position that another master is known to have learned; zero if that master has not
+    /// reported one yet. A leader updates this with each acceptance; other masters only when they
+    /// need entries.
     #[must_use]
     pub fn learned_by(&self, master: MasterId) -> Position {
         self.fetch.has(master)
@@ -267,8 +268,8 @@ impl Node {
         self.halted
     }
 
-    /// How many messages this leader has in flight, and how many appends wait for the window. Both
-    /// are zero on other masters.
+    /// How many messages this leader has in flight, and how many appends are queued behind them.
+    /// Both are zero on other masters.
     #[must_use]
     pub fn window(&self) -> (usize, usize) {
         let leading = self.coordinator.as_ref().and_then(Coordinator::leading);

@@ -12,9 +12,9 @@ use crate::log::status::Status;
 use alloc::format;
 
 impl Node {
-    /// Stores how many durable records `from` has reported together with a vote for `ballot`. Only
-    /// if the vote counts for this master's own ballot, it is certain to come from the latest
-    /// incarnation of `from`.
+    /// Stores how many durable journal records (`written`) `from` has reported along with a vote
+    /// for `ballot`. The vote is certain to come from the latest incarnation of `from` only if it
+    /// counts for this master's own ballot.
     pub(super) fn record_progress(
         &mut self,
         from: MasterId,
@@ -68,7 +68,8 @@ impl Node {
         }
         self.joiner.returning = false;
         if core::mem::take(&mut self.joiner.repairing) {
-            // This writes a checkpoint, which starts a new file in place of the damaged one.
+            // Truncating at the current start removes no entries, but writes a checkpoint, which
+            // starts a new journal file in place of the damaged one.
             let begin = self.replica.entries.begin();
             self.replica.truncate(begin, out);
             let through = self.replica.learned_through;

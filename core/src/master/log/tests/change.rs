@@ -141,7 +141,8 @@ fn a_lone_master_grows_only_by_one_that_was_fenced_in_and_answers() {
     alone.hear(PEER, other_life);
     assert_eq!(alone.node.membership().count(), 1);
     assert_eq!(alone.change(add()), ChangeState::Waiting(Waiting::Storing));
-    // If this master were lost now, the new one would not have learned that it is a member.
+    // The change is not done until the new master has learned that it is a member. Otherwise it
+    // might never find out if this master failed now.
     assert_eq!(alone.change(add()), ChangeState::Waiting(Waiting::Storing));
     let message = answer(&alone, incarnation, alone.node.learned_through());
     alone.hear(PEER, message);
@@ -371,8 +372,9 @@ fn a_leader_proposes_nothing_where_it_has_learned_during_its_campaign() {
     assert_eq!(first, Some(Position(4)), "{sent:?}");
 }
 
-/// If the late vote replaced the number that the current incarnation has reported, a later loss on
-/// that disk would not be noticed.
+/// A late vote of an earlier incarnation must not overwrite the count of durable records that the
+/// current incarnation has reported. Otherwise a later loss of records on that disk would go
+/// unnoticed.
 #[test]
 fn a_late_vote_of_an_earlier_incarnation_hides_nothing_of_the_current_one() {
     let (mut alone, ballot) = candidate();
@@ -406,7 +408,8 @@ fn a_late_vote_of_an_earlier_incarnation_hides_nothing_of_the_current_one() {
     );
 }
 
-/// The others may count on votes that this master gave before it lost its disk.
+/// A master that starts alone with an empty disk must not promise anything to an existing cluster,
+/// whose masters may rely on votes that it gave before it lost its disk.
 #[test]
 fn a_master_that_begins_alone_promises_nothing_to_an_older_cluster() {
     let mut alone = Alone::new(1);

@@ -73,8 +73,8 @@ fn another_life_of_the_same_master_begins_again_with_a_later_stamp() {
     }
 }
 
-/// Master `b` records the new incarnation of `a`, then loses its disk and joins too. This record is
-/// lost, so it no longer counts for `a`.
+/// Master `b` records the new incarnation of `a`, then loses its disk and asks to join too. Its
+/// record of `a` is lost with the disk, so `b` no longer counts towards the quorum for `a`.
 #[test]
 fn a_joiner_takes_back_what_it_recorded_for_others() {
     let masters = membership(5);

@@ -305,8 +305,8 @@ fn a_lost_record_without_a_vote_that_is_needed_costs_its_value_only() {
 
 #[test]
 fn a_lost_record_that_may_have_held_a_vote_costs_the_life() {
-    // In the first case, the vote for position 4 may be lost; in the second, no later record shows
-    // what was lost.
+    // With record 5 lost, the vote for position 4 may be lost. With record 6 lost, no later record
+    // shows what it contained. In both cases the replica must join as a new incarnation.
     for lost in [5, 6] {
         let mut recovered = damaged(&[lost], 0);
         if lost == 6 {
@@ -318,7 +318,8 @@ fn a_lost_record_that_may_have_held_a_vote_costs_the_life() {
         let (node, effects) = restart(3, recovered);
         joins_from_scratch(&node, &effects);
     }
-    // The summary shows another incarnation of a replica: the lost record contained it.
+    // The summary after the gap shows that the recorded incarnations have changed. So the lost
+    // record contained another replica's new incarnation.
     let (node, effects) = restart(3, damaged(&[3], 12));
     joins_from_scratch(&node, &effects);
     // A single master has no peer that could have the value.

@@ -32,7 +32,8 @@ fn an_acceptance_leaves_only_once_it_is_durable_and_is_a_promise() {
         first: Position(1),
         count: 2,
         incarnation: Incarnation(7),
-        // Two records of the replica's status, and one of the values.
+        // The journal has three records: two for the replica's status, and one for the accepted
+        // values.
         written: 3,
     };
     assert_eq!(around.sent(), [(PEER, accepted)]);

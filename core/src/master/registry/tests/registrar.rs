@@ -164,8 +164,8 @@ fn a_void_batch_ends_its_own_registrar_only() {
     };
     t.apply(&deposed);
     assert_eq!(t.effects(), []);
-    // The registry has changed without the registrar. This cannot happen while only valid records
-    // are applied.
+    // Change the registry without informing the registrar. This cannot happen in a real master as
+    // long as only valid records are applied.
     run(&mut t.registry, &[admit(5)]);
     t.apply(&ours);
     let void = Void::Version {

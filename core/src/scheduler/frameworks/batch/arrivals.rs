@@ -40,7 +40,8 @@ pub struct Random {
     pub interval: Duration,
     /// The shortest run time of a job.
     pub duration_min: Duration,
-    /// The longest run time. Run times are uniformly distributed between the two.
+    /// The longest run time of a job. Run times are uniformly distributed between `duration_min`
+    /// and this value.
     pub duration_max: Duration,
     /// How many tasks in a thousand exit with status 1.
     pub failures_per_mille: u32,
@@ -152,8 +153,8 @@ impl Arrivals {
         }
     }
 
-    /// The command for start `attempt` of job `number`. All starts of a job run equally long, but
-    /// each one may fail or succeed on its own.
+    /// Returns the command for attempt number `attempt` of job `number`. All attempts of a job have
+    /// the same run time, but each fails or succeeds independently.
     pub(super) fn command(&self, number: u64, attempt: u64, rng: &Rng) -> CommandInfo {
         match self {
             Arrivals::Random(random) => {
@@ -171,8 +172,9 @@ impl Arrivals {
     }
 }
 
-/// An exponentially distributed time with this mean. It is computed with comparisons only: `core`
-/// has no logarithm, and those of different platforms differ in the last digit.
+/// Draws an exponentially distributed time with this mean. It is computed with comparisons only,
+/// because `core` has no logarithm function, and the results of that function differ in the last
+/// digit between platforms.
 ///
 /// The method is from John von Neumann, "Various techniques used in connection with random digits",
 /// 1951: a run of falling uniform numbers has odd length with probability e^-x, where x is its

@@ -13,7 +13,7 @@ pub struct Config {
     pub task: TaskTemplate,
     /// Where jobs come from.
     pub arrivals: Arrivals,
-    /// How often a job is started again after a start that failed or was lost.
+    /// How many times a job is retried after its task failed or was lost.
     pub retries_max: u32,
     /// Wait before the first retry. Doubles with each further one.
     pub retry_backoff_factor: Duration,
@@ -28,8 +28,8 @@ pub struct Config {
     /// How long the master should not offer unneeded resources again. A `REVIVE` ends this time
     /// early.
     pub refuse: Duration,
-    /// How long a few unused offers are kept if the next job is due within this time. Zero keeps
-    /// none.
+    /// If the next job is due within this time, the scheduler holds a few unused offers for it, for
+    /// at most this long. Zero disables this.
     pub keep_offer: Duration,
     /// Whether the framework ends with its last job.
     pub exit_when_done: bool,

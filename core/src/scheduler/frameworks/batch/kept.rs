@@ -1,5 +1,6 @@
-//! Keeps a few unused offers while the next job is due soon. Such a job starts at once, and without
-//! new offers of all agents, which would cost the master far more than the job.
+//! Holds on to a few unused offers while the next job is due soon. The job then starts at once,
+//! without a request for new offers from all agents, which would cost the master far more than
+//! launching the job.
 
 use super::{Batch, Timer};
 use crate::frameworks::context::Context;
@@ -14,11 +15,12 @@ use alloc::vec::Vec;
 /// The maximum number of offers that are kept.
 const KEPT_MAX: usize = 16;
 
-/// One in this many offers may be kept. The others go to frameworks that may need whole agents.
+/// At most one in this many unused offers is kept. The rest are declined, because other frameworks
+/// may need whole agents.
 const KEPT_SHARE: usize = 8;
 
 impl Batch {
-    /// Starts waiting jobs on kept offers.
+    /// Starts waiting jobs on the unused offers that the scheduler has held back for them.
     pub(super) fn use_kept(&mut self, cx: &mut Context<'_>) {
         if self.waiting.is_empty() || self.kept.is_empty() {
             return;
@@ -42,7 +44,8 @@ impl Batch {
         self.decline(&unused, cx);
     }
 
-    /// Declines the kept offers, because no job needed them in time.
+    /// Declines the unused offers that were held back for upcoming jobs, because no job needed them
+    /// in time.
     pub(super) fn decline_kept(&mut self, cx: &mut Context<'_>) {
         let kept = core::mem::take(&mut self.kept);
         self.decline(&kept, cx);

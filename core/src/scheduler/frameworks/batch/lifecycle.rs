@@ -15,7 +15,8 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 impl Batch {
-    /// The next job is due: it arrives, unless the maximum number of jobs is reached.
+    /// Handles the arrival time of the next job. The job is added, unless the maximum number of
+    /// outstanding jobs is reached.
     pub(super) fn on_arrival(&mut self, cx: &mut Context<'_>) {
         self.held = self.outstanding.len() >= self.config.outstanding_max;
         if self.held {
@@ -41,7 +42,7 @@ impl Batch {
         assert!(before.is_none(), "a job arrives once");
     }
 
-    /// Records the job's newest start. An earlier one is given up.
+    /// Records the job's newest attempt. The task of an earlier attempt, if any, is abandoned.
     pub(super) fn set_run(&mut self, launch: Launch) {
         let Some(outstanding) = self.outstanding.get_mut(&launch.job) else {
             return;
@@ -58,8 +59,8 @@ impl Batch {
         self.timers.cancel(&Timer::Replace(launch.job));
     }
 
-    /// Ends a start of the job, and the job too if `how` is final. Otherwise the caller schedules
-    /// the next start.
+    /// Records the end of one attempt of the job. If `how` is final, the job is complete too.
+    /// Otherwise the caller schedules the next attempt.
     pub(super) fn end_run(&mut self, job: u64, attempt: u64, how: Outcome) {
         let Some(outstanding) = self.outstanding.get_mut(&job) else {
             return;
@@ -81,7 +82,7 @@ impl Batch {
             Outcome::Finished | Outcome::Failed => {
                 self.totals.done += u64::from(how == Outcome::Finished);
                 self.totals.failed += u64::from(how == Outcome::Failed);
-                // Another start of the job still runs although the job has ended.
+                // The job has ended, but the task of another attempt is still running.
                 if let Some(run) = outstanding.run.take() {
                     let task_id = self.config.task.task_id(job, run.attempt);
                     let agent_id = Some(run.agent_id);

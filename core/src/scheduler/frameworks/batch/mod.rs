@@ -50,16 +50,17 @@ const TIMERS_PER_TICK: usize = 1_000;
 struct Outstanding {
     /// When this scheduler process first recorded the job.
     since: Time,
-    /// The number of starts so far, which is also the number of the newest one.
+    /// The number of attempts so far, which is also the number of the newest attempt.
     attempts: u64,
-    /// Starts that failed or were lost.
+    /// How many attempts failed or were lost.
     failures: u32,
-    /// Whether a start was ever reported as running, so that the job's wait is already counted.
+    /// Whether any task of the job was reported as running, in which case the job's waiting time is
+    /// already in the statistics.
     ran: bool,
     run: Option<Run>,
 }
 
-/// The newest start of a job.
+/// The newest attempt to run a job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Run {
     attempt: u64,
@@ -77,7 +78,7 @@ enum Timer {
     Retry(u64),
     /// The job's task was unreachable for too long.
     Replace(u64),
-    /// The kept offers are declined.
+    /// Decline the unused offers that were held back for upcoming jobs.
     Decline,
 }
 
@@ -194,8 +195,8 @@ impl Batch {
     /// Requests offers only while a job is waiting for one. Reports when all jobs have ended, and
     /// stops if so configured.
     fn update_interest(&mut self, cx: &mut Context<'_>) {
-        // Without a subscription the call is dropped, but the next subscription includes its
-        // effect.
+        // Without a subscription, the driver drops the resulting `REVIVE` or `SUPPRESS` call, but
+        // applies it with the next subscription.
         let wants = !self.waiting.is_empty();
         self.interest.update(wants, cx.fx);
         if !self.subscribed {
@@ -297,7 +298,8 @@ impl Logic for Batch {
                 }
             }
             Record::Adopted(launch) => {
-                // An earlier record may have marked the task as one to kill.
+                // An earlier record may have listed this task as one to kill, but the job now uses
+                // it again.
                 let task_id = self.config.task.task_id(launch.job, launch.attempt);
                 self.unwanted.remove(&task_id);
                 self.set_run(launch);

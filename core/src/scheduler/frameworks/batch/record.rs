@@ -13,7 +13,7 @@ pub(crate) enum Record {
     Launched(Vec<Launch>),
     /// A task that had been given up was reported again, and is the job's current task now.
     Adopted(Launch),
-    /// A start has ended.
+    /// An attempt to run a job has ended.
     Ended {
         job: u64,
         attempt: u64,
@@ -22,8 +22,8 @@ pub(crate) enum Record {
     /// An unwanted task has ended, so it must not be killed again after a restart.
     #[serde(rename = "StrayEnded")]
     UnwantedEnded { task_id: TaskId },
-    /// A task became unwanted, and no other record shows this. After a restart, the scheduler must
-    /// ask the master about this task.
+    /// A task must be killed, and no other record implies that. The record makes a restarted
+    /// scheduler ask the master about this task.
     #[serde(rename = "StrayFound")]
     UnwantedFound {
         task_id: TaskId,
@@ -44,7 +44,7 @@ pub(crate) enum Outcome {
     Dropped,
 }
 
-/// A start of a job, and its agent.
+/// One attempt to run a job, and the agent that it runs on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Launch {
     pub(super) job: u64,

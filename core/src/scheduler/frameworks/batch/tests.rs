@@ -153,7 +153,7 @@ fn a_lost_task_that_finished_after_all_ends_its_job_and_the_other_start() {
     bench.update(old, "S1", TaskState::Finished);
     assert_eq!(bench.logic.totals(), totals(1, 1, 0, 1));
     assert_eq!(killed(&bench.pass(secs(0))), [task_id("batch.0.2")]);
-    // It finished before the kill arrived. Its job had already finished.
+    // The second task finishes before the kill arrives. Its job has already finished.
     bench.update(&new, "S2", TaskState::Finished);
     assert_eq!(bench.logic.totals(), totals(1, 1, 0, 1));
     assert_eq!(killed(&bench.pass(secs(60))), []);
@@ -246,7 +246,7 @@ fn a_task_of_nobody_is_killed() {
     assert_eq!(killed(&bench.pass(secs(0))).len(), 2);
 }
 
-/// A start that still runs after its job has ended is killed. Once it has ended, a restarted
+/// A task that still runs after its job has ended is killed. Once the task has ended, a restarted
 /// scheduler does not kill it again.
 #[test]
 fn a_start_that_nobody_wants_is_killed_until_it_ends_and_not_after_a_restart() {
@@ -262,7 +262,7 @@ fn a_start_that_nobody_wants_is_killed_until_it_ends_and_not_after_a_restart() {
     note(bench.update(&task_id("batch.0.1"), "S1", TaskState::Lost));
     note(bench.pass(secs(5)));
     note(bench.offers(&[offer(1, ENOUGH)]));
-    // The first start was not lost after all.
+    // The first task, which was considered lost, turns out to have finished.
     note(bench.update(&task_id("batch.0.1"), "S1", TaskState::Finished));
     assert_eq!(killed(&bench.pass(secs(0))), [task_id("batch.0.2")]);
     note(bench.update(&task_id("batch.0.2"), "S1", TaskState::Killed));

@@ -125,7 +125,7 @@ impl Batch {
         self.fail(job, attempt, cx);
     }
 
-    /// The launch was never sent, so it does not count as a start that failed.
+    /// Handles a launch that was never sent to a master. It does not count as a failed attempt.
     pub(super) fn on_dropped(&mut self, task_id: &TaskId, cx: &mut Context<'_>) {
         let Some((job, attempt)) = self.config.task.parse(task_id) else {
             return;

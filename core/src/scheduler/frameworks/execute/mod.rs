@@ -28,8 +28,8 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// If a master reports a task's end without the exit status, the agent's own update is awaited for
-/// this long. Agents repeat an update that is not acknowledged after 10 s, and again after 20 s.
+/// If a master reports a task's end without the exit status, wait this long for the agent's own
+/// update. Agents repeat an unacknowledged update after 10 s, and again after 20 s.
 const EXIT_STATUS_WAIT: Duration = Duration::from_secs(35);
 
 /// The state of one instance.
@@ -72,9 +72,9 @@ pub struct Execute {
     interest: Interest,
     /// Whether the execution was cancelled. Then no more tasks are launched.
     cancelled: bool,
-    /// Tasks that have ended according to a master, which does not know their exit status. The
-    /// agent's own update contains it. If the update has not arrived at this time, the master's
-    /// status is used.
+    /// Tasks that a master has reported as ended, without their exit status. The agent's own update
+    /// contains the exit status. Each entry has the time until which that update is awaited, and
+    /// the master's status, which is used if the update does not arrive.
     #[serde(skip)]
     unexplained: BTreeMap<TaskId, (Time, Arc<TaskStatus>)>,
 }

@@ -17,13 +17,13 @@ pub struct Config {
     /// The initial number of instances. An operator may change it later.
     pub instances: u32,
     /// Instances are spread first over the values of this agent attribute, then over agents.
-    /// `hostname`, `zone` and `region` are known without an attribute of that name. If absent,
-    /// instances are spread over agents only.
+    /// `hostname`, `zone` and `region` can be used even if agents have no attribute of that name.
+    /// If absent, instances are spread over agents only.
     pub spread_by: Option<String>,
     /// How many instances may run on one agent; unlimited if absent.
     pub agent_instances_max: Option<u32>,
-    /// How long to wait before an instance is started again that has ended early. Doubles each
-    /// time.
+    /// How long to wait before restarting an instance whose task ended before `settled_after`. The
+    /// wait doubles with each such failure in a row.
     pub restart_backoff_factor: Duration,
     /// The longest wait before an instance is started again.
     pub restart_backoff_max: Duration,

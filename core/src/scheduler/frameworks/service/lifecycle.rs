@@ -48,7 +48,7 @@ impl Service {
         self.set_run(launch);
     }
 
-    /// Like [`Self::place_run`], but does not count the task in `census`: the caller has done this.
+    /// Like [`Self::place_run`], for a task that the caller has already counted in `census`.
     fn set_run(&mut self, launch: Launch) {
         self.serial = self.serial.max(launch.serial);
         self.waiting.remove(&launch.instance);

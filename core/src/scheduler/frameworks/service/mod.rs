@@ -105,8 +105,8 @@ pub struct Service {
     serial: u64,
     /// Instances without a task that may be launched now.
     waiting: BTreeSet<u32>,
-    /// Tasks that are not wanted any more, and are being killed. They include an instance's current
-    /// task only while an operator restarts it.
+    /// Tasks that are no longer wanted, and are being killed. An instance's current task is listed
+    /// here only while an operator restarts that instance.
     unwanted: Unwanted,
     timers: Timers<Timer>,
     census: Census,

@@ -1,6 +1,6 @@
-//! Chooses an offer for each instance: one from the group that has the fewest instances, and there
-//! from the agent that has the fewest. A group is a value of the attribute over which instances are
-//! spread.
+//! Chooses an offer for each instance. It first picks the group with the fewest instances, and then
+//! the agent with the fewest instances in that group. A group is a value of the attribute over
+//! which instances are spread.
 
 use crate::frameworks::Room;
 use crate::ids::AgentId;
@@ -74,14 +74,14 @@ pub(super) struct Place {
 /// The offers of one group that may have capacity for more instances.
 struct Group {
     name: String,
-    /// The number of instances on the offer's agent, and the index of the offer. So the agent with
-    /// the fewest instances comes first.
+    /// For each offer: the number of instances on its agent, and the offer's index. The set
+    /// therefore yields the agent with the fewest instances first.
     candidates: BTreeSet<(u32, usize)>,
 }
 
 impl Group {
-    /// The offer of this group that is used next, and the counts by which it is compared with those
-    /// of other groups.
+    /// Returns the offer of this group that would be used next, with the instance counts by which
+    /// it is compared with the offers of other groups.
     fn first(&self, census: &Census) -> Option<(Occupancy, usize)> {
         let (on_agent, offer) = *self.candidates.first()?;
         let in_group = census.by_group.get(&self.name).copied().unwrap_or(0);
@@ -131,8 +131,8 @@ pub(super) fn place(
         let on_agent = census.on_agent(agent_id);
         let is_full = needs.agent_instances_max.is_some_and(|max| on_agent >= max);
         if on_agent != occupancy.on_agent {
-            // Another offer of the same agent was used in the meantime, so this one has to be
-            // sorted in again.
+            // Another offer of the same agent was used in the meantime, so reinsert this offer with
+            // the agent's new count.
             group.candidates.insert((on_agent, offer));
         } else if !is_full && let Some(resources) = rooms[offer].take(needs.resources) {
             census.add(agent_id, &group.name);

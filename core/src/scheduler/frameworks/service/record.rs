@@ -20,9 +20,9 @@ pub(crate) enum Record {
     /// task still runs, and kill it again.
     #[serde(rename = "StrayEnded")]
     UnwantedEnded { task_id: TaskId },
-    /// A task became unwanted, and no other record shows this. A restarted scheduler must ask the
-    /// master about the task: if it ended in the meantime, the scheduler may never receive an
-    /// update.
+    /// A task must be killed, and no other record implies that. A restarted scheduler must ask the
+    /// master about the task: if the task ended in the meantime, the scheduler might otherwise
+    /// never receive an update.
     #[serde(rename = "StrayFound")]
     UnwantedFound {
         task_id: TaskId,

@@ -380,9 +380,9 @@ fn a_restarted_scheduler_asks_about_the_tasks_that_it_meant_to_kill() {
     assert!(named.collect::<Vec<_>>().contains(&old));
 }
 
-/// The service gave up a task and began to kill it. Then the task's agent became unreachable, and
-/// the replacement was lost too. So when the agent returns, the service keeps the first task after
-/// all, and a restarted scheduler must not kill it.
+/// The service abandons a task and begins to kill it. Then the task's agent becomes unreachable,
+/// and the replacement task is lost too. When the agent returns, the service therefore adopts the
+/// first task again, and a restarted scheduler must not kill it.
 #[test]
 fn a_restarted_scheduler_keeps_a_task_that_was_adopted_after_all() {
     let mut bench = Bench::new(fresh(1));
@@ -403,9 +403,9 @@ fn a_restarted_scheduler_keeps_a_task_that_was_adopted_after_all() {
     assert_eq!(killed(&again.pass(secs(60))), []);
 }
 
-/// With two instances in rack r1 and none in r0, the third must be launched in r0. This holds
-/// whether the others were adopted because their agent returned or because the scheduler had lost
-/// its disk.
+/// With two instances in rack r1 and none in r0, the third must be launched in r0. This also holds
+/// if the first two were adopted, either because their agent returned or because the scheduler had
+/// lost its disk.
 #[test]
 fn tasks_that_are_taken_back_count_for_their_racks() {
     let config = |instances| Config {

@@ -138,7 +138,8 @@ impl Service {
         }
         let ours = self.config.task.parse(task_id);
         let known = ours.is_some_and(|(_, serial)| serial <= self.serial);
-        // If the scheduler has lost its disk, it may not know yet that this number was used.
+        // Advance the launch counter past this task's serial. A scheduler that has lost its disk
+        // has no other record that the serial was used.
         self.serial = self.serial.max(ours.map_or(0, |(_, serial)| serial));
         let why = if known {
             KillCause::Replaced

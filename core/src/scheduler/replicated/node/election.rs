@@ -11,8 +11,9 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::mem;
 
-/// Events cannot be rejected as requests can. If they make this many answers and outputs wait, the
-/// masters do not keep up, and the leader steps down.
+/// The leader steps down if this many answers and outputs are waiting, because the masters are then
+/// not keeping up. Rejecting requests is not enough to bound the number, since events cannot be
+/// rejected.
 const WAITING_MAX: usize = 1 << 21;
 
 impl<L: Replicated> ReplicatedNode<L> {
@@ -118,7 +119,7 @@ impl<L: Replicated> ReplicatedNode<L> {
         self.report(None, false, cx);
     }
 
-    /// Ends the leadership or the process if that is due. Call this after every input.
+    /// Gives up the leadership or exits the process, if either is due. Call this after every input.
     pub(super) fn review(&mut self, cx: &mut Context<'_, L>) {
         let is_late = self.leave_at.is_some_and(|at| at <= cx.now.mono);
         let why = match &self.role {

@@ -25,7 +25,8 @@ pub type Writes = Vec<(String, Option<Arc<[u8]>>)>;
 /// A logic that cannot restore its state if it has this key.
 pub const UNREADABLE: &str = "unreadable";
 
-/// Stores what it is asked to. Each answer and each output is the number of entries.
+/// A logic that stores the entries in each request. Its answers and outputs are the current number
+/// of entries.
 #[derive(Debug)]
 pub struct Table(pub Entries);
 
@@ -89,7 +90,8 @@ pub struct Instance {
     /// Whether its messages are lost, in both directions.
     pub is_cut_off: bool,
     inbox: VecDeque<Input<Writes>>,
-    /// The master and the master's name for each connection.
+    /// For each of the instance's connections: the master at the other end, and the `Peer` by which
+    /// that master identifies the connection.
     links: BTreeMap<Peer, (MasterId, Peer)>,
 }
 

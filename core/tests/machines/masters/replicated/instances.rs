@@ -97,7 +97,9 @@ fn a_barrier_waits_for_earlier_writes_and_for_the_master() {
     bench.run_until(|bench| bench.instances[0].barriers.contains_key(&2));
     let not_leading = Failure::NotLeading { leader: None };
     assert_eq!(bench.instances[0].barriers[&2], Err(not_leading));
-    // The request wrote nothing, but its output has left.
+    // The request wrote nothing, but its output was already emitted. It has therefore had an
+    // effect, and fails with `UnknownOutcome` instead of `NotLeading`, which would promise that
+    // nothing happened.
     assert_eq!(bench.instances[0].answers[&2], Err(Failure::UnknownOutcome));
 }
 
@@ -158,7 +160,7 @@ fn what_other_schedulers_store_lowers_the_limit() {
     bench.run_until(|bench| bench.instances[1].node.logic().is_some());
     assert_eq!(bench.ask(1, entries("a", 1, 2_000)), Ok(1));
     assert_eq!(bench.ask(0, entries("a", 1, 1_000)), Ok(1));
-    // The answer to a barrier follows the answer to a ping.
+    // A barrier is answered only after the master has answered a ping.
     bench.input(0, Input::Barrier { id: 1 });
     bench.run_until(|bench| bench.instances[0].barriers.contains_key(&1));
     let bytes = 1_131;

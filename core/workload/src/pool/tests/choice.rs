@@ -28,7 +28,8 @@ fn small_tasks_leave_large_agents_and_gpus_free() {
     ];
     assert_eq!(hosts(&offers, 2, 1, ""), "cpu=1");
     assert_eq!(hosts(&offers[..1], 2, 1, ""), "gpu=1");
-    // In the order of arrival, the small tasks would leave no capacity for the large one.
+    // If the offers were used in their order of arrival, the small tasks would leave no capacity
+    // for the large task.
     let mut pool = pool(&sized(&[8, 2, 2, 2, 2]));
     for cpus in [2, 2, 2, 2, 8] {
         assert_eq!(place(&mut pool, &needs(cpus, &[]), 1, "").len(), 1);
@@ -51,7 +52,8 @@ fn instances_of_one_search_count_for_the_constraints() {
         "a=2 c=2"
     );
     assert_eq!(hosts(&offers, 1, 10, "rack:GROUP_BY"), "a=4 b=3 c=3");
-    // On the fullest agent, two of the three instances would wait forever.
+    // `CLUSTER` must start on the agent with the most capacity. If the first instance went to the
+    // fullest agent, the other two would wait forever.
     assert_eq!(hosts(&sized(&[1, 4, 2]), 1, 3, "rack:CLUSTER"), "b=3");
 }
 

@@ -16,7 +16,8 @@ fn offers_are_requested_only_for_new_work() {
         (kinds(&mut pool, 200, true), pool.deadline()),
         (vec![], None)
     );
-    // The decline's filter would otherwise hide the offer from the new work.
+    // `REVIVE` must follow the decline. Otherwise the decline's filter would hide the offer from
+    // the new work.
     give(&mut pool, &[offer("a", "cpus:1", "")]);
     pool.wake();
     assert_eq!(kinds(&mut pool, 300, true), [Decline, Revive]);

@@ -8,8 +8,8 @@ use tepui_mesos::v1::environment::variable::Type;
 pub(super) fn apply(task: &Task<'_>, name: &str, draft: &mut Draft) -> Result<(), String> {
     let command = task.command;
     if command.shell == Some(false) {
-        // The image's entrypoint is always kept. Its default command is kept too if there are no
-        // arguments.
+        // The image's entrypoint is always kept. The image's default command is kept too if the
+        // task has neither a `value` nor `arguments`.
         let arguments: Vec<String> = command
             .value
             .iter()

@@ -27,7 +27,7 @@ pub(crate) const LABEL_CONTAINER: &str = "tepui.container";
 pub(crate) const LABEL_FRAMEWORK: &str = "tepui.framework";
 pub(crate) const LABEL_TASK: &str = "tepui.task";
 
-/// A task to run, as its framework described it, and what the agent adds.
+/// A task to run: its framework's description of it, plus the settings that the agent adds.
 #[derive(Clone, Copy, Debug)]
 pub struct Task<'a> {
     /// The container's id, unique on this host. The engine's name for it is `mesos-<id>`.
@@ -45,13 +45,13 @@ pub struct Task<'a> {
     pub environment: &'a BTreeMap<String, String>,
     /// The role to which the task's resources are allocated.
     pub role: &'a str,
-    /// What the task may use.
+    /// The task's resources and limits.
     pub resources: &'a Resources,
     /// The absolute path of the task's sandbox on the host.
     pub sandbox: &'a Path,
 }
 
-/// What a task may use.
+/// The resources and limits of a task.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Resources {
     /// The requested CPUs, which set the container's CPU weight under load.
@@ -63,7 +63,7 @@ pub struct Resources {
     /// The memory limit, at least 32 MiB. The container is killed if it exceeds it. `None` for no
     /// limit.
     pub memory_max_bytes: Option<u64>,
-    /// All memory of the host.
+    /// The total memory of the host.
     pub host_memory_bytes: u64,
     /// How many processes and threads the container may have. `None` for no limit.
     pub processes_max: Option<u32>,
@@ -71,14 +71,14 @@ pub struct Resources {
     pub ports: Vec<RangeInclusive<u32>>,
 }
 
-/// What the agent's operator allows. Nothing, by default.
+/// What the agent's operator allows Docker tasks to do. The default allows none of these things.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rules {
     /// Whether tasks may be root on the host. Only then do they keep all of Docker's default
     /// capabilities, and may request `privileged` containers or mount any named volume.
     pub privileged: bool,
-    /// Directories of the host that tasks may mount, with all that is in them. Links in these paths
-    /// are followed, so none may be within a directory that tasks can write to.
+    /// The host directories that tasks may mount, including their contents. Symlinks in these paths
+    /// are followed, so none of the paths may be inside a directory that tasks can write to.
     pub host_paths: Vec<PathBuf>,
     /// The named volumes that tasks may mount. A trailing `*` matches any suffix.
     pub volumes: Vec<String>,
@@ -98,12 +98,13 @@ pub struct Container {
     pub(crate) sources: BTreeMap<usize, Source>,
 }
 
-/// The two parts of a request to create a container.
+/// A request to create a container, while its body and its host configuration are being filled in.
 #[derive(Default)]
 struct Draft {
     body: ContainerCreateBody,
     host: HostConfig,
-    /// The agent's limit, which parameters can only lower.
+    /// The agent's limit on the number of processes. The task's Docker parameters can only lower
+    /// it.
     processes_max: Option<u32>,
 }
 
@@ -189,10 +190,12 @@ impl Container {
 /// Drops the privileges that would let the container's root affect anything outside it.
 fn confine(host: &mut HostConfig) {
     let dropped = host.cap_drop.get_or_insert_default();
-    // These allow creating device files, sniffing other traffic, and setting file capabilities.
+    // These capabilities allow creating device files, sniffing network traffic, and setting file
+    // capabilities.
     dropped.extend(["MKNOD", "NET_RAW", "SETFCAP"].map(String::from));
     if host.network_mode.as_deref() == Some("host") {
-        // Clients trust whatever listens on the host's privileged ports.
+        // On the host's network, the task must not bind ports below 1024: clients trust whatever
+        // listens on them.
         dropped.push(String::from("NET_BIND_SERVICE"));
     }
     // Parameters cannot set any other security option, so nothing is overwritten.

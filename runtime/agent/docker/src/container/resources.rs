@@ -1,10 +1,10 @@
-//! The limits of a container, with Mesos' numbers.
+//! Converts a task's resources to container limits, with the same constants as Mesos.
 
 use super::Resources;
 use bollard::models::{HostConfig, HostConfigLogConfig};
 use std::collections::HashMap;
 
-/// The weight of one CPU, and the smallest that the kernel accepts.
+/// The CPU shares for one CPU, and the smallest number of shares that the kernel accepts.
 const SHARES_PER_CPU: f64 = 1_024.0;
 const SHARES_MIN: f64 = 2.0;
 
@@ -25,7 +25,8 @@ pub(super) fn apply(resources: &Resources, host: &mut HostConfig) {
     }
     let bytes = |bytes: u64| i64::try_from(bytes.max(MEMORY_BYTES_MIN)).unwrap_or(i64::MAX);
     host.memory = resources.memory_max_bytes.map(bytes);
-    // The sum of memory and swap. By default, a container may swap as much as its memory limit.
+    // `memory_swap` limits memory plus swap, so this disables swap. By default, a container may
+    // swap as much as its memory limit.
     host.memory_swap = host.memory;
     let exceeds = |most| most > resources.memory_bytes;
     if resources.memory_max_bytes.is_none_or(exceeds) {
@@ -44,8 +45,9 @@ fn oom_score_adj(resources: &Resources) -> i64 {
     1_000 - i64::try_from(thousandths.min(1_000)).unwrap_or(1_000)
 }
 
-/// The engine's log settings. A restarted agent reads missed output from this log. Everything else
-/// is already in the sandbox, so the log is kept small; by default it would fill the disk.
+/// The settings for the engine's log of a container's output. The log is only needed so that a
+/// restarted agent can read the output that it missed: all other output is already in the sandbox.
+/// The log is therefore kept small. With the engine's defaults, it would fill the disk.
 ///
 /// `local` is the default driver, because it stores bytes unchanged.
 pub(super) fn log_config(driver: &str) -> HostConfigLogConfig {

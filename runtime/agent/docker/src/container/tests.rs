@@ -40,7 +40,8 @@ fn build_with(
     Container::new(&task, rules).map_err(|error| error.to_string())
 }
 
-/// A description of type DOCKER with more fields.
+/// The JSON of a `ContainerInfo` of type DOCKER, with extra fields for its `DockerInfo` and for the
+/// `ContainerInfo` itself.
 fn docker(of_docker: Value, of_container: Value) -> Value {
     let mut container = json!({"type": "DOCKER", "docker": {"image": "a"}});
     merge(&mut container["docker"], of_docker);

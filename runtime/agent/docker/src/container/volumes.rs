@@ -19,27 +19,27 @@ pub(crate) struct Directory {
     pub(crate) root: PathBuf,
     /// The path below `root`. Symlinks in it could lead anywhere, and are rejected.
     pub(crate) below: PathBuf,
-    /// Whether the directories of that path are created if they are missing.
+    /// Whether missing directories in `below` are created.
     pub(crate) is_created: bool,
 }
 
 impl Directory {
-    /// Whether this is the operator's directory itself, whose path no task can change.
+    /// Whether this is `root` itself, with nothing below it. No task can change that path.
     pub(crate) fn is_root(&self) -> bool {
         let mut parts = self.below.components();
         parts.all(|part| part == Component::CurDir)
     }
 }
 
-/// What a container gets from the agent's host.
+/// The source of a mount that comes from the agent's host.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum Source {
     Directory(Directory),
-    /// A file with this value.
+    /// A file that contains this secret value.
     Secret(Vec<u8>),
 }
 
-/// What is mounted.
+/// The source of a volume.
 enum Mounted {
     Directory(Directory),
     Secret(Vec<u8>),
@@ -80,7 +80,8 @@ pub(super) fn apply(
             }
             Mounted::Secret(value) => {
                 sources.insert(mounts.len(), Source::Secret(value));
-                // Mount it read-only, because its memory is not charged to the container.
+                // Mount the secret read-only. Its file is in memory that is not charged to the
+                // container.
                 read_only = true;
             }
             Mounted::Named(volume) => mount = named(&volume, rules)?,
@@ -191,7 +192,8 @@ fn in_sandbox(path: &str, task: &Task<'_>) -> Result<Directory, String> {
     })
 }
 
-/// A missing directory is only created for a task that may write to it.
+/// Checks that the operator allows tasks to mount the host path `path`. A missing directory is
+/// created only if the task mounts it writable.
 fn allowed(path: &str, is_written: bool, rules: &Rules) -> Result<Directory, String> {
     let wanted = Path::new(path);
     let plain = |part: Component<'_>| matches!(part, Component::Normal(_) | Component::RootDir);
@@ -214,7 +216,7 @@ fn allowed(path: &str, is_written: bool, rules: &Rules) -> Result<Directory, Str
     }
 }
 
-/// A volume that the engine creates if it is missing.
+/// The mount for a named volume. The engine creates the volume if it is missing.
 fn named(volume: &DockerVolume, rules: &Rules) -> Result<Mount, String> {
     let name = volume.name.clone().unwrap_or_default();
     let valid = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
@@ -235,7 +237,7 @@ fn named(volume: &DockerVolume, rules: &Rules) -> Result<Mount, String> {
         .collect();
     // The engine treats an empty name as its built-in driver.
     let driver = volume.driver.clone().filter(|driver| !driver.is_empty());
-    // The engine's own driver can mount any directory or device of the host.
+    // With options, the engine's built-in driver can mount any directory or device of the host.
     if !options.is_empty() && driver.as_deref().is_none_or(|driver| driver == "local") {
         return Err(String::from(
             "options of Docker's own volume driver are not allowed: they give access to the host",

@@ -1,20 +1,23 @@
-//! Locates the end of a sandbox file in the engine's log by comparing contents.
+//! Finds the place in the engine's log where a sandbox's output file ends, by comparing their
+//! contents.
 //!
-//! A container that writes continuously has an old mark. Once the engine has rotated away the
-//! entries after that mark, counting bytes from there would skip output that is not in the file
-//! yet.
+//! The agent normally finds this place by counting bytes from a mark, which is a recorded moment
+//! when the container was writing nothing. A container that writes continuously has only an old
+//! mark. Once the engine has rotated away the log entries after that mark, counting bytes from it
+//! would skip output that is not in the file yet.
 
 use std::ops::RangeInclusive;
 
 /// How many bytes are compared.
 const BYTES: usize = 4 << 10;
 
-/// The last complete lines of a file, and the last entries that were read from the log.
+/// Compares the last complete lines of an output file (`end`) with the entries most recently read
+/// from the engine's log (`recent`).
 #[derive(Debug)]
 pub(super) struct Anchor {
     end: Vec<u8>,
-    /// The time range in which the last of these lines may have been logged, in milliseconds since
-    /// 1970.
+    /// The time range in which the engine may have logged the file's last complete line, in
+    /// milliseconds since 1970.
     times: RangeInclusive<i64>,
     recent: Vec<u8>,
 }
@@ -32,14 +35,15 @@ impl Anchor {
         })
     }
 
-    /// Whether an entry with this timestamp may already be in the file, although it was logged
-    /// after the file's last write. Never true for the first entry, because the log has then lost
-    /// everything that is in the file.
+    /// Whether a log entry with this timestamp may already be in the file, although it was logged
+    /// after the file's last write. Always false for the first entry that is read: if even that
+    /// entry is so recent, the log has lost everything that is in the file.
     pub(super) fn may_follow(&self, time: i64) -> bool {
         !self.recent.is_empty() && self.times.contains(&time)
     }
 
-    /// Whether the next entry of the log is the file's last complete line.
+    /// Consumes the next log entry. Returns whether the log has now reached the file's last
+    /// complete line.
     pub(super) fn is_reached(&mut self, entry: &[u8], time: i64) -> bool {
         if self.recent.len() > 2 * BYTES {
             self.recent.drain(..self.recent.len() - BYTES);

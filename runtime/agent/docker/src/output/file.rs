@@ -1,4 +1,5 @@
-//! One file of the sandbox that receives output. The task can replace it by anything at any time.
+//! Writes a container's output to one file in the sandbox. The task can replace that file with
+//! anything at any time.
 
 use super::EndOfOutput;
 use super::anchor::Anchor;
@@ -13,11 +14,12 @@ use std::os::fd::OwnedFd;
 /// of the engine takes longer than this.
 const LOG_DELAY_MS: i64 = 100;
 
-/// How far the time of a file's last line in the log may be from its last write, in milliseconds.
-/// On a busy host, the engine logs a burst of lines seconds after it has sent them.
+/// The maximum difference between a file's modification time and the log timestamp of its last
+/// line, in milliseconds. On a busy host, the engine logs a burst of lines seconds after it has
+/// sent them to the agent.
 const SKEW_MS: i64 = 20_000;
 
-/// An open file, and how much of the output is in it.
+/// An open output file, and the position up to which the container's output has been written to it.
 #[derive(Debug)]
 pub(super) struct OutputFile {
     name: &'static str,
@@ -25,14 +27,14 @@ pub(super) struct OutputFile {
     /// lost, but the container keeps running.
     file: Option<File>,
     pub(super) position: Position,
-    /// Set while a restarted agent skips entries of the log.
+    /// Set while a restarted agent skips the log entries that are already in the file.
     anchor: Option<Anchor>,
 }
 
 impl OutputFile {
-    /// Opens or creates the file. `mark` is the length of the part that the engine's log will not
-    /// repeat, or `None` for the whole file. `broke_off` is when the engine stopped, if it did, in
-    /// milliseconds since 1970.
+    /// Opens or creates the file. `mark` is the length of the file's initial part that the engine's
+    /// log will not repeat; with `None`, the log repeats nothing of the file. `broke_off` is when
+    /// the engine stopped sending output, if it did, in milliseconds since 1970.
     pub(super) fn open(
         directory: &OwnedFd,
         rotated: Option<EndOfOutput>,
@@ -64,7 +66,7 @@ impl OutputFile {
         }
     }
 
-    /// Writes output, unless the file has it already.
+    /// Appends the part of `output` that is not in the file yet.
     pub(super) fn write(&mut self, output: &[u8], time: Option<i64>) {
         let is_late = |time: &i64| {
             self.anchor
@@ -81,7 +83,8 @@ impl OutputFile {
             return;
         }
         self.anchor = None;
-        // A file that the task has deleted would fill the disk, unseen by the task's quota.
+        // Stop writing to a file that the task has deleted. It would fill the disk without counting
+        // towards the task's quota.
         self.file
             .take_if(|file| fstat(&*file).is_ok_and(|state| state.st_nlink == 0));
         let written = self
@@ -97,7 +100,7 @@ impl OutputFile {
     }
 }
 
-/// The length of a file that is not rotated, and at most `length` bytes of its end.
+/// Returns the size of a file that is not rotated, and up to `length` of its last bytes.
 fn end_of(mut file: &File, length: u64) -> io::Result<(u64, Vec<u8>)> {
     let size = file.metadata()?.len();
     file.seek(SeekFrom::Start(size.saturating_sub(length)))?;
@@ -111,7 +114,8 @@ fn end_of(mut file: &File, length: u64) -> io::Result<(u64, Vec<u8>)> {
 fn find(file: &File, size: u64, end: &[u8], broke_off: Option<i64>) -> io::Result<FileState> {
     let written = i64::try_from(size).map_err(io::Error::other)?;
     if let Some(time) = broke_off {
-        // The log of a new engine lacks the start of a line that the old one has sent.
+        // The engine was restarted. If the old engine sent the start of an incomplete line, the new
+        // engine's log will not repeat it, so `tail` is 0.
         return Ok(FileState {
             written,
             tail: 0,
@@ -144,7 +148,8 @@ fn open(directory: &OwnedFd, name: &str) -> Result<File, Errno> {
     };
     let file = match openat(directory, name, flags, mode) {
         Ok(file) if is_plain(&file) => file,
-        // Something else is in its place.
+        // The task has replaced the file with something other than a regular file. Delete that, and
+        // create a new file.
         _ => {
             unlinkat(directory, name, AtFlags::empty())?;
             openat(directory, name, flags | OFlags::EXCL, mode)?

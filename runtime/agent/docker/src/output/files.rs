@@ -1,5 +1,5 @@
-//! Both files that receive a container's output, and the record by which a restarted agent
-//! continues them.
+//! The two files that receive a container's output, and the record that lets a restarted agent
+//! resume writing to them.
 
 use super::file::OutputFile;
 use super::position::{Mark, split_entry};
@@ -21,7 +21,8 @@ pub(super) struct Files {
 }
 
 impl Files {
-    /// Opens the files of a new container, or those of one that is known already. Blocks.
+    /// Opens the output files. `is_known` is true if an agent has followed this container's output
+    /// before, and false for a new container. Blocks.
     pub(super) fn open(sandbox: Sandbox, is_known: bool) -> io::Result<Files> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let directory = openat(CWD, &sandbox.directory, flags, Mode::empty())?;
@@ -38,7 +39,8 @@ impl Files {
             mark: mark.unwrap_or_default(),
         };
         if !is_known {
-            // All that is in the files now was written by others, such as the fetcher.
+            // The container has written nothing yet. The current contents of the files come from
+            // other programs, such as the fetcher, so the mark starts after them.
             opened.mark = Mark {
                 time: millis(SystemTime::now()) / 1_000,
                 lengths: opened.files.each_ref().map(|file| file.position.written),
@@ -67,7 +69,8 @@ impl Files {
         self.mark.time
     }
 
-    /// Appends output. Entries of the log start with their time.
+    /// Appends output to the files. If `from_log` is set, each piece is a log entry that starts
+    /// with its timestamp.
     pub(super) fn write(&mut self, output: &[LogOutput], from_log: bool) {
         for frame in output {
             let (file, bytes) = match frame {
@@ -105,7 +108,8 @@ impl Files {
         let [stdout, stderr] = self.files.each_ref().map(|file| file.position.covered());
         if let (Some(stdout), Some(stderr)) = (stdout, stderr) {
             self.mark = Mark {
-                // Choose a time that is well away from both the previous output and the next.
+                // Date the mark in the middle of the quiet period, well away from both the previous
+                // output and the next.
                 time: millis(SystemTime::now()) / 1_000
                     - i64::try_from(SILENCE.as_secs() / 2).unwrap_or(0),
                 lengths: [stdout, stderr],
@@ -128,7 +132,8 @@ fn write_mark(sandbox: &Sandbox, mark: &Mark) -> io::Result<()> {
     fs::rename(&new, &sandbox.record)
 }
 
-/// The recorded mark. Without one, everything in the engine's log counts.
+/// Reads the mark from the record file. If there is none, returns a zero mark, so that the engine's
+/// log is read from its start.
 fn read_mark(sandbox: &Sandbox) -> Mark {
     let text = fs::read(&sandbox.record).unwrap_or_default();
     serde_json::from_slice(&text).unwrap_or_default()

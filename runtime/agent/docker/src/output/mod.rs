@@ -39,8 +39,9 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The HTTP status for a container whose output the engine does not store.
 const NOT_IMPLEMENTED: u16 = 501;
 
-/// Takes a sandbox, the name of a file in it, and a length. Returns how much was ever written to
-/// the file, and the last bytes of that, up to this length.
+/// A function that reads the end of a rotated output file. Its arguments are the sandbox directory,
+/// the file's name, and a length. It returns the total number of bytes ever written to the file,
+/// and up to that length of the last bytes.
 pub type EndOfOutput = fn(&OwnedFd, &str, u64) -> io::Result<(u64, Vec<u8>)>;
 
 /// Where the output of a container goes.
@@ -52,7 +53,8 @@ pub struct Sandbox {
     /// The file that lets a restarted agent resume the output. Tasks must not have access to it,
     /// and its directory must exist.
     pub record: PathBuf,
-    /// Must be set if another process cuts old output out of the files.
+    /// Reads the end of an output file. Must be set if another process rotates the files, that is,
+    /// cuts old output out of them.
     pub rotated: Option<EndOfOutput>,
 }
 
@@ -109,7 +111,8 @@ impl Output {
                 }
                 None => false,
             };
-            // The stream ends a moment before the container does.
+            // The output stream also closes when the container exits, shortly before the exit is
+            // reported.
             tokio::select! {
                 biased;
                 () = &mut ended, if is_complete => return,
@@ -123,7 +126,7 @@ impl Output {
         }
     }
 
-    /// Writes a stream until it ends or fails.
+    /// Copies a stream of output to the files until the stream closes or fails.
     async fn drain(&self, pieces: Pieces, from_log: bool) -> Result<(), ClientError> {
         let mut batches = pieces.ready_chunks(PIECES_MAX);
         let mut has_changed = false;

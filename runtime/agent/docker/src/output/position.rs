@@ -8,7 +8,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The engine splits longer lines in its log.
+/// The longest line in the engine's log. The engine splits longer lines into several entries.
 pub(super) const LINE_BYTES_MAX: i64 = 16 << 10;
 
 /// A moment at which the container was writing no output.
@@ -16,7 +16,8 @@ pub(super) const LINE_BYTES_MAX: i64 = 16 << 10;
 pub(super) struct Mark {
     /// Seconds since 1970.
     pub(super) time: i64,
-    /// How much of `stdout` and of `stderr` the log's entries before that time cover.
+    /// The lengths of the files `stdout` and `stderr` that correspond to the log entries before
+    /// `time`.
     pub(super) lengths: [i64; 2],
 }
 
@@ -32,7 +33,8 @@ pub(super) struct FileState {
     pub(super) old_until: i64,
 }
 
-/// The progress of one file. All lengths are offsets in it.
+/// Tracks how far the container's output has been written to one file. All lengths are offsets in
+/// that file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Position {
     /// The length of the file.
@@ -40,8 +42,8 @@ pub(super) struct Position {
     /// How far the current stream has advanced. Less than `written` while the stream repeats what
     /// is already in the file.
     seen: i64,
-    /// The end of the last complete line that was seen. The log has lines only when they are
-    /// complete.
+    /// The offset just after the last complete line that was seen. The engine logs a line only once
+    /// it is complete.
     complete: i64,
     found: FileState,
     /// How many bytes of the file turned out to be missing in the log.
@@ -49,7 +51,8 @@ pub(super) struct Position {
 }
 
 impl Position {
-    /// The position for reading from the log what came after a mark.
+    /// The position from which to read the log entries after a mark. `mark` is the file length that
+    /// the mark recorded.
     pub(super) fn since(mark: i64, found: FileState) -> Position {
         Position {
             written: found.written,
@@ -60,7 +63,8 @@ impl Position {
         }
     }
 
-    /// The part of the next output that is not in the file yet. `time` is that of the log's entry.
+    /// Returns the part of `output` that is not in the file yet. `time` is its timestamp, if it
+    /// comes from the log.
     pub(super) fn unwritten<'a>(&mut self, output: &'a [u8], time: Option<i64>) -> &'a [u8] {
         // The log may lack entries: the engine deletes old ones, and may have sent a line without
         // logging it before it stopped.
@@ -77,7 +81,8 @@ impl Position {
         &output[usize::try_from(known).unwrap_or(0)..]
     }
 
-    /// Continues after the last complete line that the file had, unless that is passed already.
+    /// Advances to the end of the file's last complete line, unless the stream is already past it.
+    /// The skipped bytes count as missing from the log.
     pub(super) fn skip_known(&mut self) {
         if self.seen < self.written {
             let known = self.written - self.found.tail;
@@ -162,7 +167,7 @@ mod tests {
         assert_eq!(position.unwritten(b"222\n", Some(99)), b"");
         assert_eq!(position.unwritten(b"444\n", Some(101)), b"444\n");
         assert_eq!((position.covered(), position.missing), (Some(16), 4));
-        // Reading the same log again starts at a mark that is moved by what is missing.
+        // Read the same log again. The mark has moved forward by the 4 bytes that the log lacks.
         let again = FileState {
             written: 16,
             old_until: 200,

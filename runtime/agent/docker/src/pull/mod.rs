@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 const ACTION: &str = "pull an image";
 
-/// A pull that is under way. Dropping it cancels the pull, unless another one needs the same image.
+/// A pull in progress. Dropping it cancels the download, unless another pull needs the same image.
 #[derive(Debug)]
 pub struct Pull {
     progress: watch::Receiver<Progress>,
@@ -31,7 +31,7 @@ impl Drop for Pull {
 }
 
 impl Pull {
-    /// The progress, now and later.
+    /// A receiver for the current progress and all later updates.
     #[must_use]
     pub fn progress(&self) -> watch::Receiver<Progress> {
         self.progress.clone()
@@ -65,7 +65,8 @@ impl Engine {
                 return engine.pull_as_agent(&image, &logins, &report).await;
             };
             match engine.pull_image(&image, Some(login), &report).await {
-                // The task's login may have expired, while the agent's is valid.
+                // Retry with the agent's login: the task's login may have expired while the agent's
+                // is still valid.
                 Err(first @ Error::Refused { .. }) => {
                     let second = engine.pull_as_agent(&image, &logins, &report).await;
                     second.map_err(|_| first)

@@ -21,7 +21,8 @@ impl LayerIds {
             "Downloading" => Step::Downloading,
             "Verifying Checksum" | "Download complete" | "Extracting" => Step::Unpacking,
             "Pull complete" | "Already exists" => Step::Ready,
-            // Messages about the whole image have its tag as their id.
+            // Ignore messages that are not about a layer. Those about the whole image also have an
+            // id, namely the image's tag.
             _ => return,
         };
         let known = self.0.iter().position(|known| known == id);
@@ -41,7 +42,8 @@ impl LayerIds {
         layer.step = step;
         let detail = message.progress_detail.as_ref();
         let bytes = |bytes: Option<i64>| bytes.and_then(|bytes| u64::try_from(bytes).ok());
-        // While a layer is unpacked, the engine counts its bytes again.
+        // Use the byte counts only during the download. While a layer is unpacked, the engine
+        // counts its bytes again from zero.
         if step == Step::Downloading {
             layer.total = detail
                 .and_then(|detail| bytes(detail.total))

@@ -106,7 +106,7 @@ async fn a_task_can_end_in_peace_or_is_killed() {
     let stubborn = "trap '' TERM; echo ready; while true; do usleep 10000; done";
     let running = case.start("stubborn", stubborn).await;
     until("the trap", || case.read("stubborn", "stdout") == "ready\n").await;
-    // The second call shortens the time.
+    // A second `stop` with a shorter grace period overrides the first.
     let patient = running.clone();
     let patient = tokio::spawn(async move { patient.stop(Duration::from_secs(1_000)).await });
     running.stop(Duration::from_millis(100)).await.unwrap();
@@ -124,7 +124,8 @@ async fn a_task_can_end_in_peace_or_is_killed() {
         .remove_container("mesos-stop-removed", Some(forced))
         .await
         .unwrap();
-    // The engine may still report the status before the container is gone.
+    // The status is either unknown, or 137 if the engine reported it before the container was
+    // removed.
     let end = running.wait().await;
     assert!(matches!(end.status, None | Some(137)), "{end:?}");
     running.remove().await.unwrap();
@@ -146,7 +147,7 @@ async fn ports_of_the_host_lead_to_the_container() {
     assert_eq!((port.host_port, port.container_port), (31_001, 80));
     assert_eq!((server.ports().len(), port.protocol.as_str()), (1, "tcp"));
     let address = server.addresses()[0];
-    // The host's network is that of the engine.
+    // The client uses the host network, which in this test is the engine's network namespace.
     let fetch = format!(
         "for url in 127.0.0.1:31001 {address}; do \
          until wget -q -O - http://$url/a; do usleep 10000; done; done"
@@ -198,7 +199,7 @@ async fn volumes_are_mounted_and_links_refused() {
         "{refused}"
     );
 
-    // The directory becomes a link as soon as the agent has made it.
+    // Replace the directory with a symlink as soon as the agent has created it.
     let made = case.path("c", "made/here");
     let old = case.path("c", "old");
     let container = case.container("c", "cat /own/file", json!({}), volume("", "RO"));
@@ -208,7 +209,7 @@ async fn volumes_are_mounted_and_links_refused() {
         }
         std::os::unix::fs::symlink(&shared, &made).unwrap();
     };
-    // The start is refused if the link comes early.
+    // If the symlink appears early enough, the start is refused instead.
     if let (Ok(running), ()) = tokio::join!(case.engine.start(container, case.sandbox("c")), swap) {
         assert_eq!(running.wait().await.status, Some(1));
         running.remove().await.unwrap();
@@ -275,7 +276,8 @@ async fn a_failed_start_leaves_nothing() {
 
     let filters = [("container", "mesos-failures-c"), ("event", "destroy")];
     let filters = filters.map(|(key, value)| (key.to_owned(), vec![value.to_owned()]));
-    // Replays the events since then: the request is sent only when the first one is awaited.
+    // Ask for the events from this moment on. The request is sent only when the first event is
+    // awaited, so earlier events would otherwise be missed.
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     let options = EventsOptions {
         since: Some(now.unwrap().as_secs().to_string()),

@@ -1,4 +1,4 @@
-//! What happens if the engine hangs, lies, or breaks off.
+//! Tests with an engine that hangs, sends false information, or closes connections early.
 
 use crate::fake::{Answer, Fake};
 use std::collections::{BTreeMap, BTreeSet};
@@ -77,7 +77,8 @@ async fn a_hanging_engine_delays_nothing_for_long() {
             .is_err_and(|reason| reason.contains("does not answer"))
     });
     hangs.await.unwrap();
-    // More requests than may be under way at once wait for their turn, but not longer.
+    // Requests beyond the concurrency limit wait for a slot, but that wait counts towards their
+    // timeout.
     let start = Instant::now();
     let all = (0..200).map(|_| {
         let engine = engine.clone();
@@ -169,7 +170,7 @@ async fn a_pull_that_breaks_off_or_stalls_fails_and_a_dropped_one_is_cancelled()
         .await
         .unwrap();
     drop(pull);
-    // Well before the pull's own time limit.
+    // Dropping the pull must close its request well before the pull would time out.
     let given_up = tokio::time::timeout(Duration::from_secs(60), fake.given_up.recv());
     assert!(given_up.await.unwrap().unwrap().contains("/images/create"));
 }
@@ -228,8 +229,8 @@ async fn an_upgraded_engine_that_rejects_the_version_is_asked_again() {
     static IS_UPGRADED: AtomicBool = AtomicBool::new(false);
     let fake = Fake::start(|line| {
         let asks_for_version = line.starts_with("GET /version ");
-        // Health checks list containers with a limit. The engine is upgraded just before the first
-        // other request.
+        // Simulate an engine upgrade at the first container listing that is not a health check.
+        // Health checks use `limit=1`.
         if line.contains("/containers/json") && !line.contains("limit=1") {
             IS_UPGRADED.store(true, Ordering::SeqCst);
         }

@@ -1,4 +1,4 @@
-//! One test: an agent of its own, and a sandbox.
+//! The fixture of one test: its own agent, and a sandbox.
 
 use crate::host::{self, Host, IMAGE};
 use serde_json::{Value, json};
@@ -13,7 +13,7 @@ use tepui_docker::{
 use tepui_mesos::json as mesos;
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-/// Tests that disturb the engine run alone.
+/// Tests that stop or pause the engine take this lock exclusively, so that they run alone.
 static TURNS: RwLock<()> = RwLock::const_new(());
 
 /// A test's permit to use the engine.
@@ -30,14 +30,14 @@ pub struct Case {
     pub host: &'static Host,
     pub engine: Engine,
     pub directory: TempDir,
-    /// The agent's id, and the start of its containers' ids.
+    /// The agent's id, which is also the prefix of its container ids.
     pub name: &'static str,
     pub resources: Resources,
     _turn: Turn,
 }
 
 impl Case {
-    /// `None` where there is no engine.
+    /// Creates the fixture. `None` if this machine cannot run an engine.
     pub async fn new(name: &'static str) -> Option<Case> {
         let turn = Turn::Shared {
             _guard: TURNS.read().await,
@@ -45,7 +45,7 @@ impl Case {
         Case::with(name, turn)
     }
 
-    /// A test that disturbs the engine.
+    /// Creates the fixture for a test that stops or pauses the engine, and so must run alone.
     pub async fn alone(name: &'static str) -> Option<Case> {
         let turn = Turn::Alone {
             _guard: TURNS.write().await,
@@ -74,7 +74,8 @@ impl Case {
         })
     }
 
-    /// A description with a shell command, and more fields of `DockerInfo` and `ContainerInfo`.
+    /// A container that runs a shell script, with extra fields for its `DockerInfo` and
+    /// `ContainerInfo`.
     pub fn container(&self, id: &str, script: &str, of_docker: Value, more: Value) -> Container {
         self.described(id, &json!({"value": script}), of_docker, more)
     }
@@ -158,7 +159,8 @@ impl Case {
     }
 }
 
-/// An agent with time limits for a busy machine.
+/// Connects to the engine as the agent `name`, with timeouts that are long enough for a busy
+/// machine.
 pub fn connect(host: &Host, name: &str) -> Engine {
     let timeouts = Timeouts {
         request: Duration::from_secs(60),

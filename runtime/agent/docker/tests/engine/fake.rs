@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::mpsc;
 
-/// What follows a request.
+/// How the fake engine responds to a request.
 #[derive(Clone, Copy)]
 pub enum Answer {
     /// Sends these bytes, and closes the connection.
@@ -19,12 +19,14 @@ pub enum Answer {
 
 pub struct Fake {
     directory: TempDir,
-    /// Receives the first line of each request whose client has gone while the engine hung.
+    /// Receives the first line of each request whose client disconnected while the fake engine was
+    /// hanging.
     pub given_up: mpsc::UnboundedReceiver<String>,
 }
 
 impl Fake {
-    /// Answers each request by its first line, such as `GET /version HTTP/1.1`.
+    /// Starts a fake engine. `answer` chooses each response from the request's first line, such as
+    /// `GET /version HTTP/1.1`.
     pub fn start(answer: impl Fn(&str) -> Answer + Send + Copy + 'static) -> Fake {
         let directory = tempfile::tempdir().unwrap();
         let listener = UnixListener::bind(directory.path().join("socket")).unwrap();
@@ -74,7 +76,7 @@ async fn serve(
         Answer::Bytes(bytes) => stream.write_all(bytes.as_bytes()).await,
         Answer::Hang(bytes) => {
             stream.write_all(bytes.as_bytes()).await?;
-            // The end of the request's body also arrives here.
+            // Wait until the client disconnects. This also consumes the rest of the request's body.
             while stream.read(&mut [0; 1_024]).await? > 0 {}
             let _ = report.send(line.to_owned());
             Ok(())

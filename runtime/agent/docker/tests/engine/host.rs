@@ -29,11 +29,13 @@ const HOLD: &str = r#"dockerd() {
 /// The running engine.
 pub struct Host {
     pub directory: PathBuf,
-    /// The script. Its input is closed when this program ends, which ends the engine.
+    /// The script that runs the engine. When this test binary exits, the script's stdin closes, and
+    /// the script stops the engine.
     script: Child,
 }
 
-/// The engine. `None`, with a printed reason, where there can be none.
+/// The engine that all tests share. If this machine cannot run one, prints the reason and returns
+/// `None`.
 pub fn host() -> Option<&'static Host> {
     static HOST: OnceLock<Host> = OnceLock::new();
     if !geteuid().is_root() {
@@ -53,7 +55,8 @@ fn start() -> Host {
     let script = Command::new("unshare")
         .args(["--net", "--mount", "sh", "-c", &line, "sh"])
         .args([directory.as_os_str(), group.as_ref()])
-        // Ctrl-C ends this program, but not the script, which cleans up.
+        // Use a separate process group, so that Ctrl-C stops this test binary but not the script,
+        // which must clean up.
         .process_group(0)
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
@@ -72,7 +75,7 @@ fn start() -> Host {
         std::thread::sleep(Duration::from_millis(20));
     }
     let client = host.client();
-    // The calling test has a runtime already.
+    // Use another thread, because the calling test's thread is already inside a tokio runtime.
     let importing = std::thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
@@ -84,7 +87,7 @@ fn start() -> Host {
 }
 
 impl Host {
-    /// A process in the engine's network.
+    /// The pid of a process in the engine's network namespace.
     pub fn pid(&self) -> u32 {
         self.script.id()
     }

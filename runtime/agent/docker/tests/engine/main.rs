@@ -11,7 +11,7 @@ mod registry;
 
 use std::time::{Duration, Instant};
 
-/// Waits for a condition, however busy the machine is.
+/// Waits until a condition holds, with a timeout that is long enough for a busy machine.
 async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let start = Instant::now();
     while !holds() {

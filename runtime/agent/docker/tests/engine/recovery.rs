@@ -25,8 +25,8 @@ fn lines(case: &Case, id: &str) -> usize {
     case.read(id, "stdout").lines().count()
 }
 
-/// Starts containers in an agent that ends as abruptly as a killed process, after more than 150
-/// lines of the container `a`.
+/// Starts the containers in `work` from a first agent. Once container `a` has printed more than 150
+/// lines, stops that agent as abruptly as if its process were killed.
 async fn abandon(case: &Case, work: [(&str, &str, Value); 3]) {
     let first = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
@@ -45,7 +45,7 @@ async fn abandon(case: &Case, work: [(&str, &str, Value); 3]) {
         }
     });
     starting.await.unwrap();
-    // While the container writes nothing, its position is recorded.
+    // While the container writes nothing, the agent records its position in the output.
     let record = case.sandbox("a").record;
     let position = || fs::read_to_string(&record).unwrap_or_default();
     until("the first lines", || lines(case, "a") == 100).await;
@@ -55,7 +55,7 @@ async fn abandon(case: &Case, work: [(&str, &str, Value); 3]) {
         lines(case, "a") > 150 && lines(case, "c") > 1
     })
     .await;
-    // Simulate a killed process, which would not write any more either.
+    // Shut down the first agent's runtime. Like a killed process, it then writes no more output.
     let ending = move || first.shutdown_timeout(Duration::from_secs(60));
     tokio::task::spawn_blocking(ending).await.unwrap();
 }
@@ -161,7 +161,7 @@ async fn containers_can_be_killed_while_the_engine_hangs() {
     health.wait_for(hangs).await.unwrap();
     let stopped = running.stop(Duration::from_secs(100)).await;
     let end = running.wait().await;
-    // A container that exits on its own is not reported as running forever either.
+    // The agent must also notice a container that exits on its own while the engine hangs.
     fs::write(case.path("b", "end"), "").unwrap();
     let own_end = ending.wait().await;
     case.host.signal(Signal::CONT);

@@ -17,10 +17,10 @@ use tepui_testkit::registry::available;
 const USERS: &str = "tester:$2b$05$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a\n";
 const ADDRESS: &str = "127.0.0.1:5055";
 
-/// The address in the kernel's list of sockets, as one that accepts connections.
+/// How the registry's listening socket appears in `/proc/net/tcp`.
 const LISTENING: &str = "0100007F:13BF 00000000:0000 0A";
 
-/// A registry in the engine's network. It ends with this value.
+/// A registry in the engine's network namespace. Dropping this value stops it.
 struct Registry {
     process: Child,
     _directory: TempDir,

@@ -1,4 +1,4 @@
-//! Programs that store logins, `docker-credential-NAME`.
+//! Runs credential helpers: programs named `docker-credential-NAME` that store registry logins.
 
 use super::Login;
 use crate::error::{Error, excerpt};
@@ -59,7 +59,8 @@ async fn run(program: &str, registry: &str, limit: Duration) -> Result<Option<Lo
     let parsed: Result<Answer, _> = serde_json::from_str(&answer);
     let parsed = parsed.map_err(|error| match answer.contains("Secret") {
         true => error.to_string(),
-        // Without a secret, the output is the program's error message and can be shown.
+        // The output contains no `Secret` field, so it is the helper's error message and is safe to
+        // show.
         false => answer,
     })?;
     Ok(Some(match parsed.username.as_str() {
@@ -73,7 +74,7 @@ async fn run(program: &str, registry: &str, limit: Duration) -> Result<Option<Lo
 
 async fn exchange(child: &mut Child, registry: &str) -> std::io::Result<String> {
     if let Some(mut input) = child.stdin.take() {
-        // A program that needs no input may have ended already.
+        // Ignore errors: a helper that reads no input may already have exited.
         let _ = input.write_all(format!("{registry}\n").as_bytes()).await;
     }
     let mut answer = String::new();
@@ -171,7 +172,7 @@ mod tests {
         let program = script(directory.path(), &text);
         let login = run(&program, "a.io", Duration::from_secs(1)).await;
         assert!(login.is_err_and(|error| error.contains("no answer")));
-        // Missing if the program was killed before it could write it.
+        // The pid file is missing if the helper was killed before it could write the file.
         let pid = std::fs::read_to_string(pid_file).unwrap_or_default();
         let command = format!("/proc/{}/cmdline", pid.trim());
         let start = Instant::now();

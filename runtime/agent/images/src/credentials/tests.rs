@@ -2,7 +2,7 @@ use super::{Credentials, Login};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-/// The user that `config` has for `image`.
+/// The user name of the login that `config` contains for `image`.
 fn user(config: &str, image: &str) -> Option<String> {
     let credentials = Credentials::parse(config.as_bytes()).unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread()

@@ -1,7 +1,7 @@
 //! Reads tar archives.
 //!
-//! The crate `tar` decodes the single headers. Its own reader is not used, because it has no limit
-//! for the length of names, and rejects attributes with line breaks.
+//! The `tar` crate is used only to decode individual headers. Its archive reader is not used,
+//! because it does not limit the length of names, and rejects attributes that contain line breaks.
 
 use super::refused;
 use super::sparse::Sparse;
@@ -11,7 +11,7 @@ use tar::{EntryType, Header};
 const BLOCK: u64 = 512;
 /// The size limit for an extended header, which contains long names and attributes.
 const EXTENSION_MAX: u64 = 1 << 20;
-/// The limit for extended headers of one member.
+/// The maximum number of extended headers before one member.
 const EXTENSIONS_MAX: usize = 64;
 const ATTRIBUTE_PREFIX: &[u8] = b"SCHILY.xattr.";
 
@@ -118,7 +118,7 @@ impl<R: Read> Archive<R> {
         if block.iter().all(|byte| *byte == 0) {
             return Ok(None);
         }
-        // The checksum is computed with spaces in its own field.
+        // The checksum is computed as if the header's checksum field were filled with spaces.
         let before = &block[..148];
         let after = &block[156..];
         let sum: u32 = before
@@ -135,7 +135,7 @@ impl<R: Read> Archive<R> {
     fn set_size(&mut self, size: u64) -> io::Result<()> {
         self.left = size;
         self.padding = size.wrapping_neg() % BLOCK;
-        // Prevents overflows in later sums.
+        // Limit the size, so that later sums cannot overflow.
         match size {
             0..=0x7fff_ffff_ffff_ffff => Ok(()),
             _ => Err(refused("a member has an impossible size")),
@@ -194,7 +194,8 @@ impl<R: Read> Read for Archive<R> {
 }
 
 fn member(header: &Header, extension: Extension) -> io::Result<Member> {
-    // The other names of a sparse file are for programs that cannot restore it.
+    // A sparse file's real name is in its sparse records. The names in its other headers are
+    // placeholders for programs that cannot restore sparse files.
     let real_name = extension
         .sparse
         .as_ref()
@@ -208,7 +209,7 @@ fn member(header: &Header, extension: Extension) -> io::Result<Member> {
     let old = header.as_old();
     let modified = || i64::try_from(header.mtime().ok()?).ok();
     let kind = match old.linkflag {
-        // The oldest tar format has no type for directories.
+        // The oldest tar format has no type for directories, and marks them with a trailing slash.
         [0] if name.ends_with(b"/") => EntryType::Directory,
         _ => header.entry_type(),
     };
@@ -257,7 +258,8 @@ fn read_records(mut records: &[u8], extension: &mut Extension) -> io::Result<()>
         let value = &record[equals + 1..];
         records = &records[length..];
         match key {
-            // An empty value removes the replacement.
+            // An empty value cancels the override, so that the name in the member's own header
+            // applies.
             b"path" => extension.name = (!value.is_empty()).then(|| value.to_vec()),
             b"linkpath" => extension.link = (!value.is_empty()).then(|| value.to_vec()),
             b"size" => extension.size = Some(number(value).ok_or_else(invalid)?),

@@ -5,7 +5,7 @@ use rustix::io::Errno;
 use std::io;
 use std::os::fd::AsFd;
 
-/// overlayfs hides the lower layers' contents of a directory with this attribute.
+/// If a directory has this attribute, overlayfs hides what the lower layers have in that directory.
 pub(super) const OPAQUE: &[u8] = b"trusted.overlay.opaque";
 
 pub(super) fn set(file: impl AsFd, name: &[u8], value: &[u8]) -> io::Result<()> {

@@ -16,7 +16,7 @@ pub(super) fn decompress(blob: File) -> io::Result<Box<dyn Read>> {
     let start = source.fill_buf()?;
     Ok(match start {
         [0x1f, 0x8b, ..] => Box::new(MultiGzDecoder::new(source)),
-        // The second pattern is a skippable frame.
+        // Zstandard. The second pattern is the magic number of a skippable frame.
         [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => {
             Box::new(Zstandard::new(source))
         }

@@ -35,8 +35,9 @@ const ARCHIVE_OVERHEAD_MAX: u64 = 4;
 pub(crate) struct Unpacked {
     /// The estimated size on the disk.
     pub(crate) bytes: u64,
-    /// The root directory is marked as opaque: the layer hides all lower layers. overlayfs ignores
-    /// this mark on root directories, so the lower layers must not be mounted.
+    /// Whether the layer's root directory is marked as opaque, which means that the layer hides all
+    /// lower layers. overlayfs ignores this mark on root directories, so the lower layers must be
+    /// left out of the mount.
     pub(crate) opaque: bool,
     /// Directories without an entry in the archive, created for the files in them. Parents come
     /// first.
@@ -94,7 +95,7 @@ fn fenced<T: Send>(
         let thread = thread::Builder::new().spawn_scoped(scope, run);
         let thread = thread.map_err(Error::storage("start a thread"))?;
         for bytes in asked {
-            // If the thread has ended, `join` has the reason.
+            // Sending fails only if the worker thread has exited. `join` then reports why.
             let _ = answer.send((guard.make_room)(bytes));
         }
         thread

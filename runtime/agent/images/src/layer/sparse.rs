@@ -1,10 +1,11 @@
-//! Files with holes, in the three forms that GNU tar and bsdtar write into extended headers.
+//! Sparse files, in the three formats that GNU tar and bsdtar write into extended headers.
 
 use super::archive::number;
 use super::refused;
 use std::io::{self, Read};
 
-/// The limit for the numbers in a map, two for each part of a file.
+/// The maximum count of numbers in a sparse map. Each data region of a file takes two: its offset
+/// and its length.
 const NUMBERS_MAX: usize = 1 << 20;
 const BLOCK: usize = 512;
 
@@ -13,9 +14,10 @@ const BLOCK: usize = 512;
 pub(super) struct Sparse {
     pub(super) name: Option<Vec<u8>>,
     size: Option<u64>,
-    /// The offset and the length of each part that the archive contains.
+    /// The offset and the length of each data region that the archive contains.
     map: Vec<u64>,
-    /// The map is not in the records, but precedes the parts.
+    /// Whether the map is at the start of the member's content, before the data regions, instead of
+    /// in the records.
     has_map_in_content: bool,
 }
 
@@ -24,7 +26,7 @@ fn invalid() -> io::Error {
 }
 
 impl Sparse {
-    /// Reads one record. `key` is the rest of its name.
+    /// Applies one record. `key` is the record's name without the prefix `GNU.sparse.`.
     pub(super) fn set(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
         match key {
             b"name" => self.name = Some(value.to_vec()),
@@ -40,7 +42,8 @@ impl Sparse {
         Ok(())
     }
 
-    /// The size of the file, and the offset and length of each part that follows in `content`.
+    /// Returns the file's full size, and the offset and length of each data region that follows in
+    /// `content`.
     pub(super) fn parts(&self, content: &mut impl Read) -> io::Result<(u64, Vec<(u64, u64)>)> {
         let size = self.size.ok_or_else(invalid)?;
         let map = match self.has_map_in_content {
@@ -70,7 +73,8 @@ fn push(map: &mut Vec<u64>, text: &[u8]) -> io::Result<()> {
     Ok(())
 }
 
-/// Reads whole blocks with one number on each line. The first is the count of parts.
+/// Reads a sparse map from the member's content. The map fills whole blocks and has one number per
+/// line. The first number is the count of data regions.
 fn read_map(content: &mut impl Read) -> io::Result<Vec<u64>> {
     let mut map = Vec::new();
     let mut line = Vec::new();

@@ -17,7 +17,8 @@ use std::rc::Rc;
 /// Deleting a layer needs one file descriptor per level, so deeper directories are rejected.
 const DEPTH_MAX: usize = 256;
 const PATH_LENGTH_MAX: usize = 4095;
-/// openat2 returns EAGAIN for links with `..` if any file on the host is renamed at the same time.
+/// How many times to retry `openat2`. It returns EAGAIN for a symlink with `..` if any file on the
+/// host is renamed at the same time.
 const TRIES_MAX: usize = 1000;
 
 /// The limit for [`Tree::implied`].
@@ -85,7 +86,8 @@ pub(super) fn make_directory(parent: &OwnedFd, name: &[u8]) -> io::Result<OwnedF
     mkdirat(parent, name, Mode::from_raw_mode(DIRECTORY_MODE))?;
     let directory = open_directory(parent, name)?;
     fchmod(&directory, Mode::from_raw_mode(DIRECTORY_MODE))?;
-    // The layer deletes the directory and creates it again: the old contents must stay hidden.
+    // The layer deletes the directory and creates it again, so the contents from lower layers must
+    // stay hidden.
     if found == EntryKind::Whiteout {
         attributes::set(&directory, OPAQUE, b"y")?;
     }
@@ -107,7 +109,7 @@ pub(super) struct Tree {
     last: Option<(Vec<u8>, Rc<OwnedFd>)>,
     /// Directories without an entry in the archive, created for the members in them.
     implied: BTreeSet<Vec<u8>>,
-    /// How many such directories were created since the last call of [`Tree::count`].
+    /// How many implied directories were created since the last call of [`Tree::count`].
     uncounted: u64,
 }
 
@@ -208,7 +210,8 @@ impl Tree {
         Ok(parent)
     }
 
-    /// Must be called for each directory that has an entry in the archive.
+    /// Records that the archive has an entry for this directory, so that it does not count as
+    /// implied. Must be called for each such directory.
     pub(super) fn describe(&mut self, path: &[u8]) {
         self.implied.remove(path);
     }
@@ -225,7 +228,8 @@ impl Tree {
     }
 }
 
-/// NOTDIR may mean a whiteout in place of a directory, which can be replaced.
+/// Whether a lookup failed because the directory does not exist yet. That includes `ENOTDIR`, which
+/// may mean that a whiteout is in the directory's place and can be replaced.
 fn is_missing(error: &io::Error) -> bool {
     matches!(
         Errno::from_io_error(error),

@@ -24,12 +24,13 @@ use tar::EntryType;
 const WHITEOUT: &[u8] = b".wh.";
 /// The file that marks its directory as opaque.
 const OPAQUE_MARK: &[u8] = b".wh..wh..opq";
-/// Other names with this prefix are metadata of AUFS.
+/// The prefix of AUFS metadata files. Every name with this prefix is such a file, except
+/// [`OPAQUE_MARK`].
 const NOTE: &[u8] = b".wh..wh.";
 
 const BLOCK: u64 = 4096;
 const BUFFER: usize = 128 * 1024;
-/// Free space is checked each time that this many bytes were written.
+/// Free disk space is checked once per this many bytes written.
 const PART: u64 = 64 << 20;
 /// The memory limit for [`Writer::directory_times`] and [`Writer::devices`] in bytes.
 const NAMES_MAX: usize = 16 << 20;
@@ -46,7 +47,8 @@ pub(super) struct Writer<'a> {
     /// Bytes that may be written before the next check of free space.
     room: u64,
     buffer: Vec<u8>,
-    /// Set at the end, because adding files to a directory changes its time.
+    /// The modification times of directories. They are applied last, because adding files to a
+    /// directory changes its time.
     directory_times: Vec<(Vec<u8>, i64)>,
     /// The names of the device nodes that were left out.
     devices: BTreeSet<Vec<u8>>,
@@ -147,8 +149,8 @@ impl<'a> Writer<'a> {
         Ok(self.unpacked)
     }
 
-    /// Whether the member is a device node, or another name of one. These are never created: a node
-    /// gives access to a device of the host. Containers get a `/dev` of their own.
+    /// Whether the member is a device node, or a hard link to one. These are never created, because
+    /// a node gives access to a device of the host. Containers get their own `/dev`.
     fn leaves_out(&mut self, name: &[&[u8]], member: &Member) -> io::Result<bool> {
         let is_device = match member.kind {
             EntryType::Char | EntryType::Block => true,
@@ -235,7 +237,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Returns the number of bytes.
+    /// Copies `content` to `file`, and returns the number of bytes copied.
     fn copy(&mut self, content: &mut impl Read, file: &mut File) -> io::Result<u64> {
         let mut length = 0;
         loop {
@@ -258,12 +260,12 @@ impl<'a> Writer<'a> {
         file: &mut File,
     ) -> io::Result<()> {
         let (size, parts) = sparse.parts(content)?;
-        // Holes need no space here, but may in a copy.
+        // Limit the full size too. Holes take no disk space here, but may once the file is copied.
         if size > self.guard.limits.layer_bytes {
             return Err(refused("the layer is larger than this agent allows"));
         }
         for (offset, length) in parts {
-            // A part may begin within a block, and so need one more.
+            // A data region may start in the middle of a block, and then occupies one extra block.
             self.charge(BLOCK)?;
             file.seek(SeekFrom::Start(offset))?;
             if self.copy(&mut content.by_ref().take(length), file)? < length {
@@ -287,7 +289,8 @@ impl<'a> Writer<'a> {
         }
         let link = || linkat(&*directory, *target, parent, name, AtFlags::empty());
         match link() {
-            // A link to itself: removing the name would delete the file.
+            // The member is a hard link to itself. Replacing the existing name would delete the
+            // file.
             Err(Errno::EXIST) if path == parts(&member.name)? => Ok(()),
             Err(Errno::EXIST) => {
                 self.replace(parent, name)?;
@@ -379,7 +382,7 @@ impl Owner {
         };
         let mut mode = member.mode & 0o7777;
         if member.user >= IDS || member.group >= IDS {
-            // The owner is replaced, so clear the setuid and setgid bits.
+            // The file's real owner cannot be kept, so clear the setuid and setgid bits.
             mode &= 0o1777;
         }
         Owner {

@@ -51,7 +51,8 @@ fn unusable_manifests_are_rejected() {
     }
 }
 
-/// The name of the manifest chosen among `platforms`, written `name os architecture variant`.
+/// The name of the manifest that is chosen for `architecture`. Each entry of `platforms` has the
+/// form `name os architecture variant`.
 fn chosen(platforms: &[&str], architecture: &str) -> Result<String, String> {
     let entry = |text: &&str| {
         let parts: Vec<&str> = text.split(' ').collect();

@@ -17,7 +17,8 @@ use tokio::time::sleep;
 
 /// A download fails after this many failed requests in a row.
 const ATTEMPTS: u32 = 6;
-/// A failed request that received at least this many bytes resets the count.
+/// A failed request that received at least this many bytes resets the count of consecutive
+/// failures.
 const PROGRESS_MIN: u64 = 1 << 20;
 /// Received bytes are written and hashed in parts of this size.
 const PART: usize = 1 << 20;
@@ -88,7 +89,8 @@ impl Partial {
         written.await.map_err(Error::storage("write a download"))?
     }
 
-    /// Returns the file, positioned at its start, or deletes it and returns its wrong digest.
+    /// Verifies the digest. If it matches, returns the file, positioned at its start. Otherwise
+    /// deletes the file and returns the actual digest as the inner error.
     fn finish(mut self, expected: &Digest) -> Result<Result<File, Digest>, Error> {
         let digest = self.hasher.finish();
         if digest == *expected {
@@ -180,7 +182,8 @@ async fn transfer(
             return Ok((partial, Some(failure.into())));
         }
     };
-    // A registry without support for ranges sends the blob from its start.
+    // `known` is how many bytes of the response are already in the file. A registry that does not
+    // support range requests sends the blob from its start.
     let mut known = partial.length - start;
     let mut received = partial.length;
     let mut failure = None;
@@ -213,7 +216,8 @@ async fn transfer(
     Ok((partial, failure))
 }
 
-/// Removes bytes that were received before, and any after the layer's declared size.
+/// Trims a chunk: drops the bytes that are already in the file, and any beyond the layer's declared
+/// size.
 fn needed(mut chunk: Bytes, known: &mut u64, missing: u64) -> Bytes {
     let length = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
     let skipped = chunk.len().min(length(*known));

@@ -21,14 +21,15 @@ const PARALLEL: usize = 3;
 /// Estimated ratio of unpacked to compressed size. Used to evict other images early.
 const EXPANSION: u64 = 4;
 
-/// One lock per layer. A pull that needs a layer of another running pull waits for it.
+/// One lock per layer. A pull that needs a layer which another pull is fetching waits for that
+/// lock.
 #[derive(Debug, Default)]
 pub(crate) struct LayerLocks {
     locks: Mutex<BTreeMap<Digest, Weak<tokio::sync::Mutex<()>>>>,
 }
 
-/// Also owned by blocking threads: they may outlive a cancelled pull, and the next pull of the
-/// layer must wait for them.
+/// The guard of a layer's lock. Blocking threads hold a clone, because they may outlive a cancelled
+/// pull, and the next pull of the layer must wait for them.
 pub(super) type LayerLock = Arc<OwnedMutexGuard<()>>;
 
 impl LayerLocks {
@@ -118,7 +119,7 @@ pub(super) async fn fetch(
     }
 }
 
-/// Evicts other images if this one is unlikely to fit.
+/// Evicts other images if the image with these layers is unlikely to fit on the disk.
 async fn make_room(agent: &Arc<Agent>, layers: &[Layer]) -> Result<(), Error> {
     let missing = layers
         .iter()
@@ -129,7 +130,8 @@ async fn make_room(agent: &Arc<Agent>, layers: &[Layer]) -> Result<(), Error> {
     }
     let store = Arc::clone(&agent.store);
     let made = spawn_blocking(move || store.make_room(bytes.saturating_mul(1 + EXPANSION)));
-    // Only an estimate: the download fails later if the disk is really too small.
+    // Do not fail the pull, because the size is only an estimate. If the disk is really too small,
+    // the download fails later.
     if let Ok(Err(error)) = made.await {
         tracing::debug!(%error, "an image may not fit on the disk");
     }
@@ -180,7 +182,8 @@ async fn unpack_one(
             make_room: &|bytes| store.make_room(bytes).map(drop),
         };
         let unpacked = unpack(blob, &diff_id, &staging.path().join("fs"), &guard);
-        // Keep the blob for the next attempt, unless the blob itself was invalid.
+        // Keep the downloaded blob only if unpacking was cancelled or hit a storage error, so that
+        // the next attempt can reuse it.
         if !matches!(unpacked, Err(Error::Storage { .. })) && !cancelled.load(Ordering::Relaxed) {
             let _ = fs::remove_file(store.download_path(&diff_id, &name));
         }

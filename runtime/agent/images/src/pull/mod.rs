@@ -25,8 +25,9 @@ use tokio::sync::watch;
 /// How to pull.
 #[derive(Clone, Debug, Default)]
 pub struct PullOptions {
-    /// Used instead of the agent's credentials. Callers with other credentials get an image that
-    /// was pulled with these only after the registry accepted theirs.
+    /// The credentials to use instead of the agent's. An image that was pulled with them is
+    /// private: a caller with other credentials gets it only after the registry has accepted those
+    /// credentials too.
     pub credentials: Option<Credentials>,
     /// Check with the registry whether the tag was moved to another image. Otherwise an image on
     /// the disk is used without a request.
@@ -38,9 +39,10 @@ pub(crate) struct Job {
     pub(crate) agent: Arc<Agent>,
     pub(crate) reference: Reference,
     pub(crate) options: PullOptions,
-    /// Identified by the login for the registry in the image's name.
+    /// The caller, identified by its login for the registry in the image's name.
     pub(crate) caller: Caller,
-    /// Identified by all logins, because that registry may redirect to another one.
+    /// The caller, identified by its logins for all registries. This matters if the image's
+    /// registry redirects to another one.
     pub(crate) exact_caller: Caller,
 }
 
@@ -79,7 +81,8 @@ impl Job {
         recorded.await.map_err(Error::storage("record the image"))?
     }
 
-    /// Who may use the image from now on without asking the registry.
+    /// The caller to record as authorized for the image, so that it can use the image from now on
+    /// without asking the registry.
     fn authorized(&self, client: &Client) -> Caller {
         match client.has_used_other_login() {
             true => self.exact_caller.clone(),

@@ -9,7 +9,8 @@ use crate::reference::Reference;
 use crate::registry::Client;
 use crate::store::without_repetition;
 
-/// An index may list further indexes.
+/// The maximum number of indexes and manifests to fetch for one image. An index may list further
+/// indexes.
 const DOCUMENTS_MAX: usize = 4;
 
 /// A layer as the manifest and the configuration describe it.
@@ -19,7 +20,7 @@ pub(super) struct Layer {
     pub(super) blob: Digest,
     /// The size of the blob in bytes.
     pub(super) size: u64,
-    /// The digest of the archive in it.
+    /// The digest of the uncompressed archive.
     pub(super) diff_id: Digest,
 }
 
@@ -27,7 +28,7 @@ pub(super) struct Layer {
 pub(super) struct Resolved {
     pub(super) digest: Digest,
     pub(super) config: Config,
-    /// Lowest first, each once.
+    /// The image's layers, lowest first, without duplicates.
     pub(super) layers: Vec<Layer>,
 }
 

@@ -10,7 +10,8 @@ use std::sync::{Arc, Weak};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
-/// Reference, caller, and [`PullOptions::refresh`](super::PullOptions::refresh).
+/// Identifies the pulls that can be shared: the image reference, the caller, and
+/// [`PullOptions::refresh`](super::PullOptions::refresh).
 type Key = (String, Caller, bool);
 type Outcome = Option<Result<Image, Error>>;
 
@@ -41,7 +42,7 @@ impl Pull {
     /// Waits for the image.
     ///
     /// # Errors
-    /// See [`Error`]. Requests that failed temporarily were repeated before.
+    /// See [`Error`]. Temporary failures have already been retried.
     pub async fn image(&self) -> Result<Image, Error> {
         let mut outcome = self.running.outcome.clone();
         let outcome = outcome.wait_for(Option::is_some).await;
@@ -75,7 +76,8 @@ impl Pulls {
         let mut pulls = self.running.lock();
         let alive = |running: &Weak<Running>| {
             let running = running.upgrade()?;
-            // The result of a finished pull may be outdated.
+            // Join only a pull that is still running. The result of a finished pull may be
+            // outdated.
             let under_way = running.outcome.borrow().is_none();
             under_way.then_some(running)
         };

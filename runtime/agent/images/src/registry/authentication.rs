@@ -98,7 +98,7 @@ fn parameter_value(text: &str) -> (String, &str) {
 pub(super) struct Token<'a> {
     pub(super) realm: &'a Url,
     pub(super) challenge: &'a Challenge,
-    /// The repository in the request that the server has rejected.
+    /// The repository of the request that the registry rejected with this challenge.
     pub(super) repository: &'a str,
     pub(super) login: Option<&'a Login>,
     /// The client that has received the challenge.
@@ -118,7 +118,7 @@ impl Token<'_> {
             Some(Login::IdentityToken(token)) => {
                 let response = self.send(client, self.post(token)).await?;
                 match response.status {
-                    // This server has no OAuth.
+                    // This token server does not support OAuth.
                     StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED => {
                         self.send(client, self.get()?).await?
                     }
@@ -139,7 +139,7 @@ impl Token<'_> {
         let body = response.read(TOKEN_ANSWER_MAX).await?;
         let answer: Result<TokenAnswer, _> = serde_json::from_slice(&body);
         let answer = answer.map_err(|error| Failure::permanent(self.realm, &error))?;
-        // Some servers send both fields, and leave one empty.
+        // Some servers send both `token` and `access_token`, and leave one of them empty.
         let mut tokens = answer.token.into_iter().chain(answer.access_token);
         match tokens.find(|token| !token.is_empty()) {
             Some(token) => Ok(format!("Bearer {token}")),
@@ -147,7 +147,8 @@ impl Token<'_> {
         }
     }
 
-    /// Follows redirects. Only the server that the registry has named receives the login.
+    /// Sends the token request, and follows redirects. The login goes only to the token server that
+    /// the registry named, never to a redirect target.
     async fn send(&self, client: &Client, first: (Url, Request)) -> Result<Response, Failure> {
         let (mut url, mut request) = first;
         for _ in 0..=REDIRECTS_MAX {
@@ -168,8 +169,9 @@ impl Token<'_> {
         Err(Failure::permanent(self.realm, "it redirects in a loop"))
     }
 
-    /// The repository, and those that the challenge names: a registry may have other names for it.
-    /// The challenge's actions are not copied, because a pull needs no other.
+    /// The scopes to request a token for: the repository, plus the repositories that the challenge
+    /// lists, because a registry may have other names for it. Each scope asks only for `pull`,
+    /// whatever actions the challenge lists.
     fn scopes(&self) -> Vec<String> {
         let named = self.challenge.parameter("scope").unwrap_or_default();
         let named = named.split(' ').filter_map(|scope| {

@@ -22,7 +22,8 @@ use tepui_http::{Http, Request, Response, Url};
 use tokio::sync::Mutex;
 use tokio::time::sleep;
 
-/// Registries return 404 if the manifest's type is not in this list.
+/// The `Accept` header for manifest requests. Registries return 404 if the manifest's type is not
+/// in this list.
 const MANIFEST_TYPES: &str = "application/vnd.oci.image.index.v1+json, \
     application/vnd.oci.image.manifest.v1+json, \
     application/vnd.docker.distribution.manifest.list.v2+json, \
@@ -31,7 +32,7 @@ const MANIFEST_TYPES: &str = "application/vnd.oci.image.index.v1+json, \
 pub(crate) const DOCUMENT_MAX: usize = 4 << 20;
 const ERROR_MAX: usize = 16 * 1024;
 const REDIRECTS_MAX: usize = 10;
-/// How many tokens a pull keeps.
+/// The maximum number of tokens that one pull caches.
 const ACCESSES_MAX: usize = 16;
 /// The number of attempts for requests with small responses.
 const ATTEMPTS: u32 = 4;
@@ -43,17 +44,18 @@ pub(crate) struct Client {
     trust: Trust,
     image: String,
     repository: String,
-    /// The login for the registry itself.
+    /// The login for the registry in the image's name.
     login: Option<Login>,
     /// The credentials for other registries that this one redirects to.
     credentials: Credentials,
     has_used_other_login: AtomicBool,
-    /// Locked while a new token is requested, so that parallel downloads share it.
+    /// The cached authorization for each server and repository. It stays locked while a new token
+    /// is requested, so that parallel downloads share that token.
     accesses: Mutex<BTreeMap<Place, Access>>,
 }
 
-/// The scope of a token: a scheme, a host and port, and a repository unless the server is only a
-/// blob store.
+/// Where a token is valid: whether the URL uses TLS, its host and port, and its repository. There
+/// is no repository if the server is only a blob store.
 type Place = (bool, String, Option<String>);
 
 /// The credentials that satisfy a server's challenge.
@@ -61,13 +63,13 @@ type Place = (bool, String, Option<String>);
 struct Access {
     /// The value of the `Authorization` header.
     header: HeaderValue,
-    /// The only client that may send it.
+    /// The only HTTP client that may send this header.
     http: Arc<Http>,
 }
 
 impl Client {
-    /// Prepares requests. If the registry may be used without TLS, a first request determines
-    /// whether it is.
+    /// Creates a client for the image's registry. If the operator allows that registry without TLS,
+    /// sends a first request to find out whether it speaks plain HTTP.
     pub(crate) async fn open(
         trust: &Trust,
         reference: &Reference,
@@ -94,7 +96,7 @@ impl Client {
         Ok(client)
     }
 
-    /// Whether a registry that this one has redirected to needed its own login.
+    /// Whether the registry redirected to another registry that required its own login.
     pub(crate) fn has_used_other_login(&self) -> bool {
         self.has_used_other_login.load(Ordering::Relaxed)
     }
@@ -146,7 +148,8 @@ impl Client {
             .await
     }
 
-    /// Counts a failure and waits before the next attempt. Returns the error if there is none.
+    /// Counts a failure, and waits before the next attempt. Returns the failure as an error if no
+    /// further attempt will be made.
     async fn pause(&self, failures: &mut u32, failure: Failure) -> Result<(), Error> {
         *failures += 1;
         if !failure.temporary || *failures >= ATTEMPTS {
@@ -220,7 +223,8 @@ impl Client {
         let is_own = url.same_origin(&self.base);
         let known = {
             let all = self.accesses.lock().await;
-            // The registry's token may also open the other paths that it redirects to.
+            // Look for a token for this URL. The registry's own token may also be valid for the
+            // other paths that it redirects to.
             match all.get(&self.place(url)) {
                 None if is_own => all.get(&self.place(&self.base)).cloned(),
                 access => access.cloned(),
@@ -229,7 +233,8 @@ impl Client {
         let (http, used) = match known {
             Some(Access { header, http }) => (http, Some(header)),
             None if !is_own && self.trust.has_settings_for(url) => (self.http_of(url)?, None),
-            // As in Docker, a registry's settings also apply to the storage that it points to.
+            // As in Docker, a registry's TLS settings also apply to the blob storage that it
+            // redirects to.
             None => (Arc::clone(&self.http), None),
         };
         let response = http.send(url, request(used.clone())).await?;
@@ -253,7 +258,8 @@ impl Client {
         self.trust.http(&url.authority(), url)
     }
 
-    /// Rejects redirects and token servers without TLS, unless the registry itself has none.
+    /// Rejects a redirect target or token server that does not use TLS, unless the registry itself
+    /// does not use TLS.
     fn check_scheme(&self, from: &Url, to: &Url) -> Result<(), Failure> {
         if to.secure || (!from.secure && self.trust.may_be_plain(to)) {
             return Ok(());
@@ -262,9 +268,11 @@ impl Client {
         Err(Failure::permanent(from, &reason))
     }
 
-    /// Servers with TLS answer a request without TLS with status 400 or close the connection.
+    /// Probes whether the registry speaks plain HTTP. A TLS server responds to a plain request with
+    /// status 400, or closes the connection.
     async fn speaks_plain_http(&self, url: &Url) -> Result<bool, Error> {
-        // A name without a port stands for 443 and 80. The second may be closed, or another site.
+        // A host without an explicit port may mean 443 or 80. Try 443 first, because port 80 may be
+        // closed, or may belong to another site.
         if url.port != self.base.port {
             let secure = self
                 .base
@@ -292,8 +300,9 @@ impl Client {
         }
     }
 
-    /// Answers the challenges that `http` has received from the server of `url`, unless a parallel
-    /// request replaced `used`.
+    /// Authenticates in response to the `challenges` that `http` received from the server of `url`.
+    /// `used` is the `Authorization` header that was rejected. If a parallel request has already
+    /// replaced it, returns the replacement instead.
     async fn log_in(
         &self,
         url: &Url,
@@ -348,7 +357,7 @@ impl Client {
     }
 
     /// The login that is configured for the server of `url`. A server that the registry redirects
-    /// to never receives the registry's.
+    /// to never receives the registry's own login.
     async fn login_for(&self, url: &Url) -> Result<Option<Login>, Error> {
         if url.same_origin(&self.base) {
             return Ok(self.login.clone());
@@ -358,7 +367,8 @@ impl Client {
             return Ok(None);
         };
         match Reference::with_default_host(&format!("{}/{repository}", url.authority()), None) {
-            // A host without a dot would be taken for a part of a name in Docker Hub.
+            // Check that the host was parsed as a host. One without a dot would be mistaken for the
+            // first component of a Docker Hub name.
             Ok(other) if other.endpoint() == url.authority() => {
                 self.credentials.login(&other).await
             }
@@ -405,7 +415,7 @@ fn repository_in(url: &Url) -> Option<&str> {
     rest.strip_suffix("/manifests").or_else(of_blob)
 }
 
-/// The registry's error message, else the status.
+/// The error message in a registry's response, or the HTTP status if there is none.
 async fn describe(response: &mut Response) -> String {
     #[derive(Deserialize)]
     struct Explanation {

@@ -14,7 +14,7 @@ const ADVICE_IF_DAMAGED: &str =
 /// The operator's settings for TLS.
 #[derive(Clone)]
 pub(crate) struct Trust {
-    /// The client for registries without their own settings.
+    /// The HTTP client for registries that have no TLS settings of their own.
     usual: Arc<Http>,
     insecure: Vec<String>,
     certificates: Option<PathBuf>,
@@ -41,8 +41,8 @@ impl Trust {
         };
         let timeouts = *self.usual.timeouts();
         match prepare(own) {
-            // Other programs also write to Docker's directory, sometimes leaving broken symlinks.
-            // The registry may not need these files.
+            // Do not fail on errors in Docker's certificate directory. Other programs also write to
+            // it and sometimes leave broken symlinks, and the registry may not need these files.
             Err(error) if directory.is_some() => {
                 tracing::warn!("the certificates for {host} are not used: {error}");
                 client(prepare(None), timeouts, ADVICE_IF_DAMAGED)
@@ -51,7 +51,8 @@ impl Trust {
         }
     }
 
-    /// Whether the operator has named this server in particular.
+    /// Whether the operator has listed this server as insecure, or has provided a certificate
+    /// directory for it.
     pub(super) fn has_settings_for(&self, url: &Url) -> bool {
         self.is_insecure(url) || self.directory_of(&url.authority()).is_some()
     }
@@ -80,7 +81,7 @@ fn client(
     Ok(Arc::new(http.with_advice(advice)))
 }
 
-/// Whether an entry of the insecure registries names this server.
+/// Whether `entry`, from the list of insecure registries, matches the server of `url`.
 fn covers(entry: &str, url: &Url) -> bool {
     // Docker ignores a scheme here, so copied settings may have one.
     let entry = entry.split_once("://").map_or(entry, |(_, rest)| rest);

@@ -1,10 +1,10 @@
-//! Corrects the mode and owner of directories that an archive does not describe.
+//! Corrects the mode and owner of directories that have no entry in a layer's archive.
 //!
 //! Some tools write an archive with `tmp/file` but without `tmp/`. The directory is then created
-//! with the mode 755. overlayfs shows the mode of the highest layer, so the image's `/tmp` would no
-//! longer be writable for all users. In this case, a further layer is added on top that contains
-//! only these directories, with the mode and owner of the lower layers. The layers themselves are
-//! not changed, because other images share them.
+//! with mode 755. overlayfs shows the mode from the highest layer, so the image's `/tmp` would no
+//! longer be writable for all users. In this case, an extra layer is added on top. It contains only
+//! these directories, with the mode and owner that they have in the lower layers. The original
+//! layers are not changed, because other images share them.
 
 use super::{Hold, Store};
 use crate::digest::Digest;
@@ -37,7 +37,8 @@ enum Lookup {
     Nothing,
     /// A directory that is merged with those of lower layers.
     Directory(Access),
-    /// The layer hides the path in all lower layers. It may have a directory there itself.
+    /// The layer hides the path in all lower layers. Contains the mode and owner of the layer's own
+    /// directory at that path, if it has one.
     End(Option<Access>),
 }
 
@@ -69,7 +70,8 @@ impl Store {
         if directories.is_empty() {
             return Ok(None);
         }
-        // The new layer becomes the highest, whose root directory overlayfs shows.
+        // The new layer will be on top, and overlayfs shows the top layer's root directory. So copy
+        // the root's mode and owner from the current top layer.
         let root_access = access(&opened[0].0).map_err(failed())?;
         // No tar archive starts with this text, so the digest differs from all `diff_id`s.
         let digest = Digest::of(format!("folders\n{root_access:?}{directories:?}").as_bytes());
@@ -124,8 +126,8 @@ fn corrections(layers: &Opened) -> io::Result<BTreeMap<String, Access>> {
     Ok(directories)
 }
 
-/// The access that overlayfs shows for a directory, and the correct one. `None` if the image has no
-/// such directory.
+/// Returns two values for a directory: the mode and owner that overlayfs would show, and the
+/// correct ones. `None` if the image has no such directory.
 fn described(layers: &Opened, path: &str) -> io::Result<Option<(Access, Access)>> {
     let mut found: Option<(Access, Access)> = None;
     for (root, implied) in layers {

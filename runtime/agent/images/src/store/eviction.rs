@@ -62,11 +62,11 @@ impl Store {
         self.make_room(0)
     }
 
-    /// Evicts images until `bytes` more fit on the disk and within the store's size.
+    /// Evicts images until `bytes` more bytes fit on the disk and within the store's size limit.
     ///
     /// # Errors
-    /// If the disk has too little space. The store's size limit alone causes no error, because
-    /// images in use may exceed it.
+    /// If the disk has too little space. Exceeding only the store's size limit is not an error,
+    /// because images in use may exceed it.
     pub(crate) fn make_room(&self, bytes: u64) -> Result<Evicted, Error> {
         let size: u64 = self
             .index
@@ -140,7 +140,8 @@ impl Store {
         })
     }
 
-    /// Deletes the records and moves the layers to `staging`. Returns their new paths.
+    /// Deletes the records of the chosen images, and moves the chosen layers to `staging`. Returns
+    /// the layers' new paths.
     fn delete(&self, index: &mut Index, choice: &Choice) -> std::io::Result<Vec<PathBuf>> {
         for digest in &choice.images {
             let named: Vec<String> = index
@@ -166,8 +167,8 @@ impl Store {
         Ok(directories)
     }
 
-    /// Deletes interrupted downloads that are old, and others until `wanted` bytes are free.
-    /// Returns the freed bytes.
+    /// Deletes all interrupted downloads that are old, and more recent ones until `wanted` bytes
+    /// are freed. Returns the number of freed bytes.
     fn remove_downloads(&self, index: &Index, wanted: u64) -> u64 {
         let in_use = index.layers_in_use();
         let mut bytes = 0;

@@ -9,7 +9,7 @@ use std::time::SystemTime;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ImageRecord {
     pub(super) digest: Digest,
-    /// The `diff_id` of each layer, lowest first, each once.
+    /// The `diff_id` of each layer, lowest first, without duplicates.
     pub(super) layers: Vec<Digest>,
     pub(super) config: Config,
 }
@@ -90,8 +90,9 @@ impl Index {
     }
 }
 
-/// Removes all but the highest of equal layers. overlayfs cannot mount the same directory twice,
-/// and the lower ones have no effect: the higher one contains the same files and whiteouts.
+/// Removes duplicate layers, keeping the highest copy of each. overlayfs cannot mount the same
+/// directory twice, and the lower copies have no effect, because the highest one contains the same
+/// files and whiteouts.
 pub(crate) fn without_repetition<T>(layers: Vec<T>, key: impl Fn(&T) -> Digest) -> Vec<T> {
     let mut seen = BTreeSet::new();
     let mut kept: Vec<T> = layers

@@ -33,7 +33,7 @@ impl Store {
             "end the lease of container {container}"
         )))?;
         if let Some(lease) = index.leases.remove(container) {
-            // The images were in use until now.
+            // Update the images' time of last use, because they were in use until now.
             for digest in &lease.images {
                 if let Some((_, used)) = index.images.get_mut(digest) {
                     *used = std::time::SystemTime::now();

@@ -9,7 +9,8 @@ use std::time::SystemTime;
 pub struct StoredImage {
     /// The image's digest.
     pub digest: Digest,
-    /// The names for which this image was last pulled. Empty if their tags were moved since.
+    /// The names that resolved to this image when they were last pulled. Empty if all those tags
+    /// have since moved to other images.
     pub references: Vec<String>,
     /// Bytes of its unpacked layers, including those shared with other images.
     pub bytes: u64,
@@ -17,7 +18,7 @@ pub struct StoredImage {
     pub layers: usize,
     /// When the image was last requested, or when its last container exited.
     pub last_used: SystemTime,
-    /// Containers with a lease.
+    /// The containers that hold a lease on this image.
     pub containers: Vec<String>,
 }
 

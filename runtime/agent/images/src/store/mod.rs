@@ -42,14 +42,14 @@ use std::time::SystemTime;
 pub(crate) use index::without_repetition;
 pub(crate) use staging::Staging;
 
-/// Fingerprints that are stored per reference. Callers beyond them have to be authorized by the
-/// registry again.
+/// The maximum number of credential fingerprints that are stored per reference. A caller whose
+/// fingerprint is not stored has to be authorized by the registry again.
 const CALLERS_MAX: usize = 64;
 
 /// The credentials with which an image is requested.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Caller {
-    /// None, or the agent's own, which all tasks share.
+    /// No credentials, or the agent's own, which all tasks share.
     Agent,
     /// Credentials of a single task or framework.
     Fingerprint(String),
@@ -65,9 +65,9 @@ pub(crate) struct Store {
     images: Records,
     references: Records,
     leases: Records,
-    /// Locked while a layer of `directories` is made.
+    /// Locked while the `directories` module creates a layer with corrected directories.
     correcting: Mutex<()>,
-    /// Names the next directory in `staging`.
+    /// The counter from which the next directory in `staging` gets its name.
     staged: AtomicU64,
     /// The key for fingerprints of credentials. Without it, passwords could be guessed from a
     /// fingerprint.
@@ -109,7 +109,8 @@ impl Store {
             "downloads",
             "staging",
         ] {
-            // Users of this host must not reach the set-user-id programs of images.
+            // Make the store private: other users of this host must not be able to run the setuid
+            // programs in images.
             let mut builder = fs::DirBuilder::new();
             let made = builder
                 .recursive(true)
@@ -232,7 +233,8 @@ impl Store {
         Some(Image::new(record.digest, paths, record.config, hold))
     }
 
-    /// Protects layers from eviction, including those that are added later.
+    /// Protects these layers from eviction while the returned value exists, even if they are not in
+    /// the store yet.
     pub(crate) fn hold(self: &Arc<Store>, layers: &[Digest]) -> Hold {
         self.index.lock().hold(layers);
         Hold {
@@ -249,7 +251,7 @@ impl Store {
         self.directory.join("layers").join(diff_id.hex())
     }
 
-    /// Moves an unpacked layer to its place.
+    /// Moves an unpacked layer from `staging` into the store.
     pub(crate) fn add_layer(
         &self,
         staging: &Staging,
@@ -289,7 +291,7 @@ impl Store {
         Ok(())
     }
 
-    /// Records the image for a reference, and that `caller` may use it.
+    /// Records that `reference` resolves to `image`, and that `caller` may use it.
     pub(crate) fn name(&self, reference: &str, image: Digest, caller: Caller) -> Result<(), Error> {
         let mut index = self.index.lock();
         let known = index.references.get(reference).cloned();

@@ -53,8 +53,8 @@ impl Records {
         }
     }
 
-    /// For records that must survive a crash of the agent but not of the host. Writing them does
-    /// not wait for the disk.
+    /// Creates a set of records whose writes are not synced to disk. They survive a crash of the
+    /// agent, but not necessarily a crash of the host.
     pub(super) fn volatile(directory: PathBuf) -> Records {
         Records {
             directory,
@@ -97,7 +97,7 @@ impl Records {
         let touched =
             File::open(self.path(key)).and_then(|file| file.set_modified(SystemTime::now()));
         if let Err(error) = touched {
-            // The only effect is that the image may be evicted too early.
+            // Only log the failure. At worst, the image is evicted too early.
             tracing::warn!(key, %error, "cannot record the use of an image");
         }
     }

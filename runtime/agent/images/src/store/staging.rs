@@ -28,7 +28,7 @@ impl Staging {
 
     /// Flushes the directory to the disk, then renames it.
     pub(super) fn move_to(&self, target: &Path) -> io::Result<()> {
-        // One call for the whole file system is much faster than one for each file.
+        // One `syncfs` for the whole file system is much faster than one `fsync` per file.
         syncfs(File::open(&self.path)?)?;
         fs::rename(&self.path, target)?;
         records::sync_parent(target)

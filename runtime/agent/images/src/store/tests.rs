@@ -117,7 +117,8 @@ fn incomplete_files_do_not_count() {
     fs::write(path("images/1234.new"), "{").unwrap();
     fs::write(path("leases/1234"), "").unwrap();
     drop(store);
-    // The forgotten directory holds the store, and with it the lock.
+    // The staging directory that was leaked above keeps the old store alive, and so keeps its lock
+    // file locked.
     fs::remove_file(path("lock")).unwrap();
 
     let store = open(directory.path()).unwrap();
@@ -179,7 +180,7 @@ fn the_size_limit_evicts_and_a_full_disk_refuses() {
     add_image(&store, "old", &["1", "2"]);
     let held = store.image(&digest("old")).unwrap();
     add_image(&store, "new", &["3"]);
-    // The oldest is in use, so the other one goes.
+    // The oldest image is in use, so the newer one is evicted.
     assert_eq!(store.make_room(0).unwrap().images, [digest("new")]);
     drop(held);
     assert_eq!(store.make_room(10_000).unwrap().images, [digest("old")]);

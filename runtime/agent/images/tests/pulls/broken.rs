@@ -6,12 +6,12 @@ use std::fs;
 use std::time::Duration;
 use tepui_images::Error;
 
-/// Spoils a correct answer.
+/// A function that corrupts a correct response.
 type Change = fn(Reply) -> Reply;
 
 const LAYER: usize = 3 << 20;
 
-/// The failures that a time limit causes.
+/// Parts of the error messages for the two timeouts.
 const STALLED: &str = "stalled";
 const NO_ANSWER: &str = "no answer within";
 
@@ -25,8 +25,9 @@ fn files() -> (Files, String) {
     (files, layer)
 }
 
-/// Pulls from a registry whose responses `change` can override. Only the timeout that causes the
-/// `expected` failure is short, because a busy machine could exceed the other one.
+/// Pulls from a registry whose responses `change` can override. Of the two timeouts, only the one
+/// that causes the `expected` failure is shortened, because a busy machine could trigger the other
+/// one by accident.
 async fn pull_changed(
     files: Files,
     expected: &str,
@@ -191,7 +192,7 @@ async fn lies_about_layers_are_refused() {
     let (mut files, large) = files();
     let small = files.blob(super::fake::layer(b"x"));
     let size = files.blobs[&small].len();
-    // The configuration names another archive than the manifest.
+    // In the image `wrong`, the configuration and the manifest list different layers.
     files.image_of("wrong", std::slice::from_ref(&large), &[size]);
     let text = String::from_utf8(files.reply(&Request::get("/v2/a/manifests/wrong")).body).unwrap();
     files.manifest("wrong", text.replacen(&large, &small, 1));

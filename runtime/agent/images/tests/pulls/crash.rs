@@ -7,12 +7,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// The child's directory and image.
+/// The environment variable that passes the store directory and the image name to the child
+/// process.
 const CHILD: &str = "TEPUI_IMAGES_CRASH_TEST";
 const LAYERS: usize = 4;
 const SIZE: usize = 3 << 20;
 
-/// Not a test of its own: the process that is killed.
+/// Not a real test. It is the child process that pulls an image and is killed.
 #[tokio::test]
 #[ignore = "started by killed_pulls_leave_only_complete_layers"]
 async fn child() {
@@ -44,7 +45,7 @@ async fn killed_pulls_leave_only_complete_layers() {
     let name = format!("{}/a:1", server.address);
     let store = directory.path().join("store");
     let count = |name: &str| entries(&store.join(name)).len();
-    // What the store must have when the agent is killed.
+    // Each condition describes a state of the store at which the child is killed.
     let moments: [&dyn Fn() -> bool; 5] = [
         &|| count("downloads") > 0,
         &|| count("staging") > 0,
@@ -60,7 +61,7 @@ async fn killed_pulls_leave_only_complete_layers() {
             .spawn()
             .unwrap();
         let start = Instant::now();
-        // The child may finish before the moment is seen, which is a valid case as well.
+        // The child may finish before this loop sees the condition hold, which is a valid case too.
         while !moment() && child.try_wait().unwrap().is_none() {
             assert!(start.elapsed() < Duration::from_secs(60), "the child hangs");
             std::thread::yield_now();

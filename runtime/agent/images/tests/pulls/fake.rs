@@ -1,4 +1,4 @@
-//! What a registry serves, with errors where a test wants them.
+//! The content of a fake registry, into which tests can inject errors.
 
 pub use super::server::{End, Reply, Request, Server};
 

@@ -49,7 +49,7 @@ async fn a_registry_with_passwords() {
         .to_string();
     assert!(error.contains("no credentials are configured"), "{error}");
     let image = pull_with(&images, &name, &config).await.unwrap();
-    // The image is here now, but only for those who could have pulled it.
+    // The image is on the disk now, but a caller without valid credentials still must not get it.
     assert!(pull(&images, &name).await.is_err());
     assert!(pull_with(&images, &name, &wrong).await.is_err());
     // The agent's own file is read for each pull.
@@ -263,7 +263,8 @@ async fn redirects_get_no_secrets() {
     );
 }
 
-/// A registry with the image `1` for callers with the token `t`, which `/token` issues.
+/// A registry that serves the image with tag `1` to callers with the token `t`. The function
+/// `token` handles requests to `/token`.
 fn issuing(mut token: impl FnMut(&Request) -> Reply + Send + 'static) -> Server {
     let mut files = Files::default();
     files.image("1", &[b"1"]);

@@ -15,7 +15,8 @@ use std::time::{Duration, Instant};
 use tepui_images::{Error, Image, Images, Options, PullOptions, Timeouts};
 use tepui_testkit::registry as installed;
 
-/// Short pauses. A test that waits for a time limit shortens that one.
+/// Options with short pauses between retries. A test that waits for a timeout must shorten that
+/// timeout itself.
 fn options(directory: &Path) -> Options {
     let mut options = Options::new(directory.join("store"));
     options.free_min = 0;

@@ -7,7 +7,8 @@ use super::{open, options, pull};
 use std::fs;
 use tepui_images::Error;
 
-/// A registry that has nothing itself. It puts `start` before the paths that it is asked for.
+/// A registry without any images, which redirects each request to `start` followed by the request's
+/// path.
 fn pointing_to(start: String) -> Server {
     Server::start(move |request| {
         Reply::status(307).with("Location", &format!("{start}{}", request.path))
@@ -54,7 +55,8 @@ async fn an_insecure_registry_does_not_expose_the_login_for_another() {
     let certificate = second.directory.path().join("certificate.pem");
     fs::copy(certificate, own.join("ca.crt")).unwrap();
     pull_with(&images, &name, &config).await.unwrap();
-    // The certificate also counts after a registry without settings.
+    // The second registry's certificate is also trusted after a redirect from a registry that has
+    // no TLS settings.
     let other = pointing_to(format!("https://{}", second.address));
     let name = format!("{}/a", other.address);
     pull_with(&images, &name, &config).await.unwrap();

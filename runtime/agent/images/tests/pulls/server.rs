@@ -30,15 +30,15 @@ impl Request {
     }
 }
 
-/// What follows the given body.
+/// What the server does after it has sent a reply's body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
     Close,
     /// The connection stays open, but sends nothing.
     Stall,
-    /// More bytes, until the client closes the connection.
+    /// Keeps sending more bytes until the client closes the connection.
     Endless,
-    /// There is no answer at all, not even a body.
+    /// Sends no response at all, and keeps the connection open.
     Silent,
 }
 
@@ -47,7 +47,7 @@ pub struct Reply {
     pub status: u16,
     pub headers: Vec<(String, String)>,
     pub body: Vec<u8>,
-    /// Instead of the body's length.
+    /// The `Content-Length` to announce instead of the body's real length.
     pub length: Option<u64>,
     pub end: End,
 }

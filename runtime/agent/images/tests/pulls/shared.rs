@@ -1,4 +1,4 @@
-//! Several callers, and callers that leave.
+//! Tests of pulls that several callers share, and of callers that cancel.
 
 use super::fake::{End, Files, Reply, Server};
 use super::installed::run_in;
@@ -55,7 +55,7 @@ async fn one_pull_serves_all_and_ends_with_the_last() {
     assert!(images.pulls().is_empty() && images.list().is_empty());
     assert_eq!(entries(directory.path(), "downloads"), 1);
 
-    // What was downloaded by then is used, and the small layer is not fetched again.
+    // The next pull resumes the interrupted download, and does not fetch the small layer again.
     open_now.store(true, Ordering::Relaxed);
     let first = start();
     let second = start();
@@ -84,7 +84,7 @@ async fn images_with_common_layers_fetch_them_once() {
     };
     let mut files = Files::default();
     let base = vec![b'b'; 1 << 20];
-    // The repeated layer shows what the highest one has.
+    // The first image has the same layer twice. The highest copy must determine the result.
     files.image("1", &[&base, b"1", &base]);
     files.image("2", &[&base, b"2"]);
     let server = Server::start(move |request| files.reply(request));

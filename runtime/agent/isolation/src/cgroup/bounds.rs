@@ -1,4 +1,4 @@
-//! The cgroup limits that apply to all containers together.
+//! Finds the cgroup limits that apply to all containers together.
 
 use super::files::number;
 use super::hierarchy::{Hierarchy, Version, hierarchies};
@@ -10,9 +10,9 @@ use std::path::Path;
 /// a user's restricted cgroup.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Bounds {
-    /// The most memory, if there is a limit.
+    /// The memory limit, if there is one.
     pub memory_bytes: Option<u64>,
-    /// The most CPUs, if there is a limit.
+    /// The CPU limit, if there is one.
     pub cpus: Option<f64>,
 }
 
@@ -51,7 +51,7 @@ impl Bounds {
         bounds
     }
 
-    /// Applies the limits of one cgroup.
+    /// Lowers these bounds to the limits of the cgroup at `directory`, where those are stricter.
     fn tighten(&mut self, directory: &Path, version: Version) {
         let (memory, cpus) = match version {
             Version::One => {
@@ -79,7 +79,7 @@ impl Bounds {
     }
 }
 
-/// Cgroup v1 shows a number like this if there is no limit.
+/// If there is no limit, cgroup v1 shows a number at least this large.
 const UNLIMITED: u64 = 1 << 60;
 
 #[cfg(test)]

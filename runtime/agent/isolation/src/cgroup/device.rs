@@ -7,8 +7,8 @@ use std::fmt;
 use std::path::Path;
 use std::str::FromStr;
 
-/// What every container may use, as in Mesos: it may create all device files, and open those that
-/// any program needs.
+/// The device rules of every container, as in Mesos. A container may create any device file, but
+/// may open only the devices that ordinary programs need.
 const ALWAYS: [&str; 14] = [
     "c *:* m",
     "b *:* m",
@@ -37,7 +37,8 @@ pub enum DeviceKind {
     Block,
 }
 
-/// Some devices, and what a container may do with them. Its text form is the kernel's: `c 1:3 rwm`.
+/// A device rule: a set of devices, and what a container may do with them. It is written in the
+/// kernel's format, such as `c 1:3 rwm`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Device {
     /// The type.

@@ -7,7 +7,8 @@ use object::{
     Architecture, BinaryFormat, Endianness, SectionKind, SymbolFlags, SymbolKind, SymbolScope,
 };
 
-/// The registers: the result, the argument, and what the program reads from the argument.
+/// The BPF registers: one for the result, one for the program's argument, and the rest for values
+/// that are read from the argument.
 const RESULT: u8 = 0;
 const ARGUMENT: u8 = 1;
 const KIND: u8 = 2;
@@ -16,7 +17,8 @@ const MAJOR: u8 = 4;
 const MINOR: u8 = 5;
 const SCRATCH: u8 = 6;
 
-/// The operations: load 32 bits, combine with a number or register, jump if different, return.
+/// The BPF opcodes: load 32 bits, combine with an immediate value or a register, jump if not equal,
+/// and return.
 const LOAD: u8 = 0x61;
 const AND: u8 = 0x57;
 const SHIFT_RIGHT: u8 = 0x77;
@@ -26,7 +28,7 @@ const UNLESS_EQUAL: u8 = 0x55;
 const UNLESS_SAME: u8 = 0x5d;
 const RETURN: u8 = 0x95;
 
-/// How the kernel encodes what a process is about to do.
+/// The kernel's bits for the access that a process requests.
 const CREATE: i32 = 1;
 const READ: i32 = 2;
 const WRITE: i32 = 4;
@@ -68,7 +70,7 @@ fn load(target: u8, offset: i16) -> Instruction {
     }
 }
 
-/// Returns 1 if one of the devices allows the access, otherwise 0.
+/// Builds a program that returns 1 if one of the device rules allows the access, and 0 otherwise.
 fn instructions(devices: &[Device]) -> Vec<Instruction> {
     let mut code = vec![
         load(KIND, 0),
@@ -103,13 +105,13 @@ fn allow(device: &Device) -> Vec<Instruction> {
         .sum();
     let mut code = vec![
         with_number(UNLESS_EQUAL, KIND, kind),
-        // No other access than the allowed ones may be requested.
+        // The rule matches only if the request has no access bits beyond the allowed ones.
         with_source(COPY, SCRATCH, ACCESS),
         with_number(AND, SCRATCH, allowed),
         with_source(UNLESS_SAME, SCRATCH, ACCESS),
     ];
     for (register, number) in [(MAJOR, device.major), (MINOR, device.minor)] {
-        // Numbers of devices have at most 20 bits.
+        // Device numbers have at most 20 bits, so they fit in an `i32`.
         let number = number.and_then(|number| i32::try_from(number).ok());
         code.extend(number.map(|number| with_number(UNLESS_EQUAL, register, number)));
     }
@@ -124,7 +126,7 @@ fn allow(device: &Device) -> Vec<Instruction> {
     code
 }
 
-/// The program in an object file, the only form in which the library accepts it.
+/// Wraps the program in an ELF object file, the only form in which the BPF library accepts it.
 pub fn object_file(devices: &[Device]) -> Result<Vec<u8>, write::Error> {
     let endianness = if cfg!(target_endian = "big") {
         Endianness::Big
@@ -145,7 +147,7 @@ pub fn object_file(devices: &[Device]) -> Result<Vec<u8>, write::Error> {
         code.extend(instruction.number.to_ne_bytes());
     }
     let mut file = Object::new(BinaryFormat::Elf, Architecture::Bpf, endianness);
-    // The names of the sections tell what the program is for.
+    // The library infers the program's type from the name of its section.
     let section = file.add_section(Vec::new(), b"cgroup/dev".to_vec(), SectionKind::Text);
     file.append_section_data(section, &code, 8);
     file.add_symbol(Symbol {

@@ -24,7 +24,8 @@ use std::sync::{Mutex, PoisonError};
 /// Where the `bpf` file system usually is.
 const BPF: &str = "/sys/fs/bpf";
 
-/// How many programs to keep. Containers with the same devices share one.
+/// The maximum number of loaded programs to cache. Containers with the same devices share a
+/// program.
 const PROGRAMS_MAX: usize = 64;
 
 /// The name of the program in its object file.
@@ -33,17 +34,18 @@ pub const NAME: &str = "devices";
 /// Loads and attaches programs.
 #[derive(Debug)]
 pub struct DevicePrograms {
-    /// The directory with one file for each attached program.
+    /// The directory in the `bpf` file system that holds one pin for each attached program.
     directory: PathBuf,
     loaded: Mutex<BTreeMap<Vec<Device>, Ebpf>>,
 }
 
 impl DevicePrograms {
-    /// Prepares a directory with this name. `mounts` is `/proc/self/mountinfo`. Takes about 50 ms,
-    /// because the library first tests what the kernel can do.
+    /// Prepares the directory `name` for pins in the `bpf` file system. `mounts` is the content of
+    /// `/proc/self/mountinfo`. Takes about 50 ms, because the BPF library first probes the kernel's
+    /// features.
     ///
     /// # Errors
-    /// When the kernel has no such programs, or this process may not use them.
+    /// If the kernel does not support BPF device programs, or this process may not use them.
     pub(crate) fn find(name: &str, mounts: &str) -> Result<DevicePrograms, String> {
         let usual = Device::with_usual(&[]);
         let object = load(&usual)?;
@@ -64,13 +66,13 @@ impl DevicePrograms {
         })
     }
 
-    /// Checks that the kernel accepts a program of this process. Leaves nothing behind.
+    /// Checks that this process may load a device program into the kernel. Leaves nothing behind.
     pub(crate) fn try_to_load() -> Result<(), String> {
         load(&Device::with_usual(&[])).map(drop)
     }
 
-    /// Lets the processes of a cgroup use only these devices and the usual ones. Returns the file
-    /// that keeps the program attached.
+    /// Restricts the processes of a cgroup to these devices, plus those that every container may
+    /// use. Returns the path of the pin that keeps the program attached.
     ///
     /// # Errors
     /// If a system call fails.
@@ -107,7 +109,8 @@ impl DevicePrograms {
             let link = MapData::from_fd(descriptor).map_err(|error| failed(&error))?;
             link.pin(&path).map_err(|error| failed(&error))
         });
-        // This closes the library's own descriptor. Only the file counts from now on.
+        // This only closes the library's own descriptor. From now on, the pin alone keeps the
+        // program attached.
         program.detach(link).map_err(|error| failed(&error))?;
         pinned.map(|()| path)
     }
@@ -117,7 +120,7 @@ impl DevicePrograms {
         Some(self.file_of(group)).filter(|path| path.exists())
     }
 
-    /// Removes the files of cgroups that do not exist any more.
+    /// Removes the pins of cgroups that no longer exist.
     pub fn sweep(&self) {
         for entry in fs::read_dir(&self.directory)
             .into_iter()
@@ -132,10 +135,10 @@ impl DevicePrograms {
         }
     }
 
-    /// Removes the directory, and the files of all cgroups that do not exist any more.
+    /// Removes the pins of all cgroups that no longer exist, and then the pin directory.
     ///
     /// # Errors
-    /// When a program is still attached.
+    /// If a program is still attached.
     pub(crate) fn remove(&self) -> Result<(), String> {
         self.sweep();
         fs::remove_dir(&self.directory)
@@ -163,7 +166,8 @@ pub(crate) fn detach(path: &Path) -> Result<(), String> {
 fn load(devices: &[Device]) -> Result<Ebpf, String> {
     let failed = |error: &dyn std::error::Error| {
         let error = error.to_string();
-        // The output is empty unless the kernel found a mistake in the program.
+        // The verifier's output is empty unless the kernel found a mistake in the program, so drop
+        // the dangling label.
         let reason = error.trim_end_matches(" Verifier output: ");
         format!("cannot load a program that restricts devices: {reason}")
     };
@@ -209,7 +213,8 @@ fn mount_point(line: &str) -> Option<&str> {
     kind.starts_with("bpf ").then_some(point)
 }
 
-/// What the `bpf` file system does not allow in names, and what to write instead.
+/// The escape sequences for pin names, because the `bpf` file system does not allow every character
+/// in a name.
 const ESCAPES: [(&str, &str); 4] = [("%", "%25"), ("+", "%2B"), ("/", "+"), (".", "%2E")];
 
 fn escape(path: &str) -> String {

@@ -8,7 +8,8 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-/// The directory between a container and those nested in it, as in Mesos.
+/// The name of the subdirectory of a container's cgroup that holds the cgroups of its nested
+/// containers, as in Mesos.
 const NESTED: &str = "mesos";
 
 /// The leaf cgroup that holds a container's processes on cgroup v2. The kernel does not allow
@@ -19,8 +20,8 @@ const LEAF: &str = "leaf";
 /// can create some of its own.
 const INNER_MAX: usize = 100_000;
 
-/// The permissions for other users: a container can read its own directories, and traverse their
-/// parents without listing other containers.
+/// The modes of cgroup directories. A container can read its own directories, and can traverse
+/// their parents without listing other containers.
 const READABLE: u32 = 0o755;
 const PASSABLE: u32 = 0o011;
 
@@ -30,8 +31,8 @@ const PASSABLE: u32 = 0o011;
 pub struct Directory {
     pub path: PathBuf,
     pub version: Version,
-    /// What the directory limits. May be empty in cgroup v2: the directory then only tracks
-    /// processes.
+    /// The controllers that apply to this directory. May be empty in cgroup v2: the directory then
+    /// only tracks processes.
     pub controllers: Vec<Controller>,
 }
 
@@ -43,8 +44,8 @@ impl Directory {
     /// The file into which a process writes `0` to enter the cgroup.
     pub fn entry(&self) -> PathBuf {
         match self.version {
-            // `tasks` moves only the writing thread. To write to `cgroup.procs`, the kernel must
-            // stop all forks on the host, which takes several ms.
+            // Use `tasks`, which moves only the writing thread. A write to `cgroup.procs` makes the
+            // kernel block all forks on the host, which takes several ms.
             Version::One => self.path.join("tasks"),
             Version::Two => self.path.join(LEAF).join("cgroup.procs"),
         }
@@ -58,7 +59,7 @@ impl Directory {
         }
     }
 
-    /// The directory with all nested containers.
+    /// The subdirectory that holds the cgroups of all nested containers.
     pub fn between(&self) -> PathBuf {
         self.path.join(NESTED)
     }
@@ -79,8 +80,9 @@ impl Directory {
             if error.kind() == io::ErrorKind::AlreadyExists {
                 self.remove()?;
             } else {
-                // The directory for nested cgroups is created with the first of them. systemd can
-                // remove the directory for containers while it is empty.
+                // The parent directory may be missing. The parent of nested cgroups is created only
+                // with the first of them, and systemd can remove the parent of top-level cgroups
+                // while it is empty.
                 let parent = self.path.parent();
                 parent.map_or(Err(error), make).map_err(failed)?;
             }
@@ -111,7 +113,7 @@ impl Directory {
         let mut pids = Vec::new();
         for directory in with_inner(&self.path) {
             let text = fs::read_to_string(directory.join("cgroup.procs")).unwrap_or_default();
-            // A process in another pid namespace has the number 0.
+            // A process outside this PID namespace is listed as 0.
             let found = text.lines().filter_map(|line| line.parse().ok());
             pids.extend(found.filter(|pid: &i32| *pid > 0));
         }
@@ -124,15 +126,15 @@ impl Directory {
     /// If it still contains a process.
     pub(crate) fn remove(&self) -> Result<(), String> {
         if self.version == Version::Two {
-            // Most cgroups have no other directory, and need not be listed. If this fails, the
-            // removal below reports it.
+            // Fast path: most cgroups have no subdirectory except the leaf, so they need not be
+            // listed. If this fails, the removal below reports the error.
             let _ = fs::remove_dir(self.path.join(LEAF));
         }
         match fs::remove_dir(&self.path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {}
             _ => return Ok(()),
         }
-        // The control files need no removal: they belong to the directories.
+        // Remove only the directories. The kernel removes their control files with them.
         for directory in with_inner(&self.path).iter().rev() {
             match fs::remove_dir(directory) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -161,11 +163,13 @@ fn make_readable(path: &Path) {
     let _ = fs::set_permissions(path, fs::Permissions::from_mode(READABLE));
 }
 
-/// Adds permissions that the agent's umask has removed.
+/// Adds the permission bits `added` to a directory, because the agent's umask may have removed
+/// them.
 fn permit(path: &Path, added: u32) {
     let mode = fs::metadata(path).map(|found| found.permissions().mode());
     if let Some(mode) = mode.ok().filter(|mode| mode & added != added) {
-        // The directory may belong to another user. Its limits hold even if they cannot be read.
+        // Ignore errors: the directory may belong to another user, and its limits apply even if the
+        // container cannot read them.
         let _ = fs::set_permissions(path, fs::Permissions::from_mode(mode | added));
     }
 }
@@ -178,7 +182,7 @@ pub fn names(path: &Path) -> Vec<String> {
     names.take(INNER_MAX).collect()
 }
 
-/// The directory and all below it, each before those within it.
+/// The directory and all its subdirectories, parents before their children.
 fn with_inner(path: &Path) -> Vec<PathBuf> {
     let mut found = vec![path.to_owned()];
     let mut next = 0;

@@ -43,7 +43,8 @@ impl OutOfMemory {
     /// Whether there was an event since the last call. Does not wait.
     #[must_use]
     pub fn happened(&self) -> bool {
-        // The removal of a cgroup is reported like an event.
+        // The kernel also signals the descriptor when the cgroup is removed, which must not count
+        // as an event.
         count(&self.event) > 0 && self.directory.exists()
     }
 }
@@ -85,7 +86,7 @@ impl MemoryPressure {
     }
 }
 
-/// Asks the kernel to count the events of a control file in a new descriptor.
+/// Registers a new eventfd with the kernel, which counts the events of a control file.
 fn subscribe(directory: &Path, file: &str, argument: &str) -> Result<OwnedFd, String> {
     let path = directory.join(file);
     let failed = |error: std::io::Error| format!("cannot watch {}: {error}", path.display());

@@ -46,7 +46,8 @@ fn refused(path: &Path, value: &str, error: &io::Error) -> String {
 
 /// Like [`write`], for callers that handle some errors.
 pub fn try_write(path: &Path, value: &str) -> io::Result<()> {
-    // Never create the file. The kernel would answer "permission denied" instead of "not found".
+    // Do not pass `O_CREAT`. For a missing file, the kernel would then report "permission denied"
+    // instead of "not found".
     let mut file = OpenOptions::new().write(true).open(path)?;
     file.write_all(value.as_bytes())
 }

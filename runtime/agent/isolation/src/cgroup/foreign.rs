@@ -1,5 +1,5 @@
-//! Cgroups of containers that another program has made, for example Docker Engine. They are only
-//! measured.
+//! Cgroups of containers that another program has created, for example Docker Engine. The agent
+//! only measures them.
 
 use super::directory::Directory;
 use super::group::Group;
@@ -8,28 +8,28 @@ use super::root::CONTROLLERS_2;
 use std::fs;
 use std::path::Path;
 
-/// Where the host's cgroups are.
+/// The cgroup hierarchies that are mounted on this host.
 #[derive(Clone, Debug)]
 pub struct Hierarchies(Vec<Hierarchy>);
 
 impl Hierarchies {
-    /// Reads where they are mounted.
+    /// Finds the mounted cgroup hierarchies.
     #[must_use]
     pub fn find() -> Hierarchies {
         let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
         Hierarchies(hierarchies(&mounts, ""))
     }
 
-    /// The cgroup of a process, as far as `name` is part of its path. Use it for
-    /// [`Group::statistics`] only: it belongs to the program that has made it. `None` if there is
-    /// no such cgroup.
+    /// The cgroup of process `pid`, in those hierarchies where its path contains `name`. `None` if
+    /// there are none. Use the result only for [`Group::statistics`], because the cgroup belongs to
+    /// the program that created it.
     #[must_use]
     pub fn group_of(&self, pid: u32, name: &str) -> Option<Group> {
         let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
         let directories = self.0.iter().filter_map(|hierarchy| {
             let path = hierarchy.path_of(&groups)?;
-            // A process that was moved in some hierarchies only is in the root of the others, which
-            // measures the whole host.
+            // The process may have its own cgroup in only some hierarchies. In the others it is in
+            // the root cgroup, whose statistics cover the whole host.
             let is_own = path.to_str().is_some_and(|path| path.contains(name));
             is_own.then(|| Directory {
                 controllers: match hierarchy.version {
@@ -49,7 +49,7 @@ impl Hierarchies {
     }
 }
 
-/// The controllers that measure a v2 cgroup.
+/// The controllers whose statistics are available for a v2 cgroup.
 fn controllers_of(path: &Path) -> Vec<Controller> {
     let names = fs::read_to_string(path.join("cgroup.controllers")).unwrap_or_default();
     let has = |controller: &Controller| {

@@ -20,7 +20,8 @@ pub struct Group {
     /// The container's own directories. The first one tracks its processes.
     #[serde(rename = "folders")]
     pub(super) directories: Vec<Directory>,
-    /// The entry files of cgroups that are shared with other containers, such as the parent's.
+    /// The files through which a process enters the cgroups that this container shares with others,
+    /// such as its parent's.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) shared: Vec<PathBuf>,
     /// The pin of the BPF program that restricts the container's devices.
@@ -29,12 +30,13 @@ pub struct Group {
 }
 
 impl Group {
-    /// The files into which the container's first process writes `0`, to enter the cgroup. It must
-    /// have only one thread.
+    /// The files into which the container's first process writes `0` to enter the cgroup. That
+    /// process must be single-threaded.
     #[must_use]
     pub fn procs_files(&self) -> Vec<PathBuf> {
         let mut own = Vec::from_iter(&self.directories);
-        // The first allocations in a new memory cgroup are slow, so that is entered last.
+        // Enter the v1 memory cgroup last, because the first allocations in a new memory cgroup are
+        // slow.
         own.sort_by_key(|directory| {
             directory.version == Version::One && directory.has(Controller::Memory)
         });
@@ -111,7 +113,7 @@ impl Group {
             .map_err(Error::Remove)
     }
 
-    /// What the container uses. `limits` are reported with it.
+    /// The container's resource usage. The result also reports the given `limits`.
     #[must_use]
     pub fn statistics(&self, limits: &Limits) -> Statistics {
         let mut statistics = Statistics::of_limits(limits);
@@ -155,7 +157,7 @@ impl Group {
             .transpose()
     }
 
-    /// The id by which the kernel names the cgroup of the container's own processes. `None` without
+    /// The kernel's id for the v2 cgroup that holds the container's own processes. `None` without
     /// cgroup v2.
     #[must_use]
     pub fn id(&self) -> Option<u64> {

@@ -27,10 +27,11 @@ const WANTED: [Controller; 5] = [
     Controller::Io,
 ];
 
-/// Empty cgroups of this age are removed. A younger one may belong to a container that is starting.
+/// Empty cgroups are removed once they are this old. A newer one may belong to a container that is
+/// starting.
 const UNUSED_MAX: Duration = Duration::from_secs(3_600);
 
-/// Where containers have their cgroups.
+/// The parent cgroups of all containers, one in each hierarchy.
 #[derive(Clone, Debug)]
 pub struct Groups {
     /// The directories with the cgroups of all containers. The first one tracks processes.
@@ -38,18 +39,19 @@ pub struct Groups {
     missing: BTreeMap<Controller, String>,
     programs: Option<Arc<DevicePrograms>>,
     unified: Option<Hierarchy>,
-    /// The cgroup that all containers share in systemd's v1 hierarchy. Without it they would stay
-    /// in the agent's service, and be killed with it.
+    /// The cgroup that all containers share in systemd's v1 hierarchy. Without it, containers would
+    /// stay in the agent's systemd service, and be killed when the service stops.
     outside: Option<Directory>,
 }
 
 impl Groups {
     /// Detects the host's controllers, and creates the parent cgroup `name` in every hierarchy
-    /// where this process may. Mesos uses the name `mesos`. Agents on the same host need different
-    /// names.
+    /// where this process has permission to. Mesos uses the name `mesos`. Agents on the same host
+    /// need different names.
     ///
-    /// The parent is outside the agent's own cgroup, so that containers survive the agent's
-    /// service. Only an unprivileged agent may have to create it inside.
+    /// The parent is outside the agent's own cgroup, so that containers survive when the agent's
+    /// systemd service stops. Only an unprivileged agent may have to create the parent inside its
+    /// own cgroup.
     #[must_use]
     pub fn find(name: &str) -> Groups {
         Groups::with(name, Intent::Prepare)
@@ -105,10 +107,13 @@ impl Groups {
         groups
     }
 
-    /// Creates the directory for containers in a hierarchy, if it is of any use.
+    /// Creates the parent cgroup for containers in a hierarchy, unless the hierarchy offers nothing
+    /// that is still needed.
     fn add(&mut self, hierarchy: &Hierarchy, name: &str, intent: Intent) {
         let by_2 = self.is_tracked_by_2();
-        // Cgroup v2 measures CPU time and kills processes without any controller.
+        // A controller is needed unless an earlier hierarchy provides it. With cgroup v2, CPU
+        // accounting and the freezer are never needed: v2 measures CPU time and kills processes
+        // without any controller.
         let is_needed = |wanted: &Controller| {
             let tracks = matches!(wanted, Controller::CpuAccounting | Controller::Freezer);
             let has = self
@@ -139,7 +144,8 @@ impl Groups {
             controllers = enable(&path, intent, &mut self.missing);
             self.unified = Some(hierarchy.clone());
         } else if intent == Intent::Prepare && controllers.contains(&Controller::Memory) {
-            // Old kernels do not count nested cgroups otherwise. New ones always do.
+            // Without this setting, old kernels do not count the memory of nested cgroups towards
+            // their parent. New kernels always do.
             let _ = try_write(&path.join("memory.use_hierarchy"), "1");
         }
         let directory = Directory {
@@ -160,7 +166,7 @@ impl Groups {
         tracker.is_some_and(|directory| directory.version == Version::Two)
     }
 
-    /// Cgroup v2 restricts devices by programs, which need no controller.
+    /// Sets up device restrictions for cgroup v2, which uses BPF programs instead of a controller.
     fn add_device_programs(&mut self, name: &str, mounts: &str, intent: Intent) {
         let has_devices = |directory: &Directory| directory.has(Controller::Devices);
         if self.directories.iter().any(has_devices) || !self.is_tracked_by_2() {
@@ -193,11 +199,12 @@ impl Groups {
         self.missing.get(&controller).map(String::as_str)
     }
 
-    /// Creates the cgroup of a container, with its limits as far as the host has the controllers.
+    /// Creates the cgroup of a container, and applies those of its limits for which the host has
+    /// controllers.
     ///
     /// # Errors
-    /// When a system call fails, when a container of this id is running, or when the devices cannot
-    /// be restricted. Nothing is left then.
+    /// If a system call fails, a container with this id is running, or the devices cannot be
+    /// restricted. Nothing is left behind in these cases.
     pub fn create(&self, id: &str, limits: &Limits) -> Result<Group, Error> {
         check_name(id)?;
         if !self.is_usable() {
@@ -209,7 +216,8 @@ impl Groups {
             return Err(Error::Unavailable(reason.to_owned()));
         }
         let mut group = self.named(id);
-        // systemd removes cgroups that are empty, so this one may be gone since the last container.
+        // Recreate the shared cgroup if necessary. systemd removes empty cgroups, so it may have
+        // disappeared since the last container exited.
         let outside = self
             .outside
             .iter()
@@ -218,11 +226,12 @@ impl Groups {
         self.fill(group, Some(limits))
     }
 
-    /// Creates the cgroup of a container within another. Without `limits` it shares those of the
-    /// outer container.
+    /// Creates the cgroup of a nested container inside its parent's. Without `limits`, the
+    /// container shares its parent's limits.
     ///
     /// # Errors
-    /// As for [`Groups::create`], and when the outer container shares the limits of another one.
+    /// As for [`Groups::create`]. Also fails if `limits` are given but the parent has no limits of
+    /// its own.
     pub fn create_nested(
         &self,
         outer: &Group,
@@ -290,8 +299,8 @@ impl Groups {
         }
     }
 
-    /// Restricts the devices of a cgroup, if its limits have not done so. Returns the file that
-    /// keeps the restriction.
+    /// Restricts the devices of a cgroup with a BPF program, and returns the program's pin. Returns
+    /// `None` on cgroup v1, where applying the limits has already restricted the devices.
     fn restrict(&self, group: &Group, devices: &[Device]) -> Result<Option<PathBuf>, String> {
         match (group.with(Controller::Devices), &self.programs) {
             (Some(directory), Some(programs)) => {
@@ -307,8 +316,9 @@ impl Groups {
         }
     }
 
-    /// Replaces the devices of a running container. `previous` are those that it must lose unless
-    /// they are in `devices`. Files that are open already stay so.
+    /// Changes the devices of a running container from `previous` to `devices`. The container loses
+    /// access to each previous device that is not in the new list, but files that it has already
+    /// opened stay open.
     ///
     /// # Errors
     /// If a system call fails.
@@ -390,10 +400,10 @@ impl Groups {
         }
     }
 
-    /// Removes the directories for containers.
+    /// Removes the parent cgroups of all containers.
     ///
     /// # Errors
-    /// When a container is still running.
+    /// If a container is still running.
     pub fn remove(&self) -> Result<(), Error> {
         if let Some((id, _)) = self.all().iter().find(|(_, group)| group.is_populated()) {
             return Err(Error::StillRunning(id.clone()));
@@ -421,7 +431,8 @@ impl Groups {
         };
         let flags = FsPickFlags::FSPICK_CLOEXEC;
         let changed = fspick(CWD, &unified.mount_point, flags).and_then(|hierarchy| {
-            // The kernel switches off the options that are not repeated.
+            // Pass the current mount options too, because the kernel disables any option that is
+            // left out.
             let kept = unified
                 .options
                 .iter()
@@ -436,7 +447,8 @@ impl Groups {
         changed.map_err(|error| {
             Error::Update(format!("cannot set 'favordynmods' for {path}: {error}"))
         })?;
-        // In a container with a namespace for cgroups, the kernel ignores the options.
+        // Check whether the change took effect. Inside a cgroup namespace, as in a container, the
+        // kernel silently ignores the options.
         let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
         Ok(mounts.contains("favordynmods"))
     }

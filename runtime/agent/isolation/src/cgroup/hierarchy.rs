@@ -98,7 +98,7 @@ pub fn hierarchies(mounts: &str, own: &str) -> Vec<Hierarchy> {
     found
 }
 
-/// Like [`hierarchies`], but those in which systemd can track services.
+/// Like [`hierarchies`], but returns the hierarchies in which systemd can track services.
 pub fn of_services(mounts: &str, own: &str) -> Vec<Hierarchy> {
     let mut found = all(mounts, own);
     found.retain(|found| found.controllers.is_empty());
@@ -119,8 +119,8 @@ fn all(mounts: &str, own: &str) -> Vec<Hierarchy> {
     found
 }
 
-/// Parses one line of `mountinfo`. `None` if it is not about cgroups, or if the hierarchy is of no
-/// use.
+/// Parses one line of `mountinfo`. `None` if the mount is not a cgroup hierarchy, or is one that
+/// the agent does not use.
 fn parse(line: &str, own: &str) -> Option<Hierarchy> {
     let (mount, source) = line.split_once(" - ")?;
     let mount: Vec<&str> = mount.split(' ').collect();
@@ -170,8 +170,9 @@ impl Hierarchy {
     }
 }
 
-/// The path of a process's cgroup in the hierarchy of this name, which is empty for version 2. The
-/// lines of `own` look like `4:cpu,cpuacct:/path` and `0::/path`.
+/// The path of a process's cgroup in the hierarchy `name`. The name of the v2 hierarchy is empty.
+/// `own` is the process's `/proc/<pid>/cgroup`, with lines like `4:cpu,cpuacct:/path` and
+/// `0::/path`.
 fn own_group<'a>(own: &'a str, name: &str) -> Option<&'a str> {
     own.lines().find_map(|line| {
         let (_, rest) = line.split_once(':')?;

@@ -9,7 +9,7 @@ use std::fs;
 /// The part of [`Statistics`](super::Statistics) about block devices, named as in Mesos.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BlockIoStatistics {
-    /// One entry for each device, and in cgroup v1 one for all.
+    /// One entry for each device. On cgroup v1, an additional entry has the sum over all devices.
     pub throttling: Vec<BlockIo>,
 }
 
@@ -69,7 +69,7 @@ pub fn read(directory: &Directory) -> BlockIoStatistics {
     }
 }
 
-/// Lines such as `8:0 Read 4096` and `Total 4096`.
+/// Parses cgroup v1 statistics, with lines such as `8:0 Read 4096` and `Total 4096`.
 fn parse_1(text: &str) -> impl Iterator<Item = (Option<DeviceNumber>, BlockIoValue)> {
     text.lines().filter_map(|line| {
         let (rest, value) = line.rsplit_once(' ')?;
@@ -83,7 +83,8 @@ fn parse_1(text: &str) -> impl Iterator<Item = (Option<DeviceNumber>, BlockIoVal
     })
 }
 
-/// Lines such as `8:0 rbytes=4096 wbytes=0 rios=1 wios=0 dbytes=0 dios=0`.
+/// Parses cgroup v2 statistics, with lines such as `8:0 rbytes=4096 wbytes=0 rios=1 wios=0 dbytes=0
+/// dios=0`.
 fn parse_2(text: &str) -> ByDevice {
     let mut devices = ByDevice::new();
     for line in text.lines() {

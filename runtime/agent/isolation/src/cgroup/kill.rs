@@ -9,7 +9,8 @@ use std::io;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// How long to wait until all processes are frozen. One that hangs in the kernel may never be.
+/// How long to wait for all processes to freeze. A process that hangs in the kernel may never
+/// freeze.
 const FREEZE_MAX: Duration = Duration::from_millis(200);
 
 /// The bounds of the polling interval while waiting for a cgroup to empty.
@@ -24,7 +25,7 @@ pub(crate) fn kill(directory: &Directory) -> Result<(), String> {
     if directory.version == Version::Two {
         let path = directory.path.join("cgroup.kill");
         match try_write(&path, "1") {
-            // Kernels before 5.14 lack the file.
+            // Kernels before 5.14 lack `cgroup.kill`, so fall back to killing each process.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(format!("cannot write to {}: {error}", path.display())),
             Ok(()) => return Ok(()),
@@ -33,7 +34,7 @@ pub(crate) fn kill(directory: &Directory) -> Result<(), String> {
     if !directory.path.exists() {
         return Ok(());
     }
-    // A frozen process can neither fork nor end, so the pids below stay valid.
+    // A frozen process can neither fork nor exit, so the pids that are listed next stay valid.
     freeze(directory, true)?;
     for pid in directory.processes() {
         if let Some(pid) = Pid::from_raw(pid) {

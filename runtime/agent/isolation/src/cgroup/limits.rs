@@ -28,7 +28,8 @@ const QUOTA_MICROS_MIN: f64 = 1_000.0;
 pub struct Limits {
     /// The requested CPUs, which set the container's CPU weight under load.
     pub cpus: f64,
-    /// Whether the CPUs are revocable: the container then gets a hundredth of the share.
+    /// Whether the CPUs are revocable. The container then gets about a hundredth of the normal CPU
+    /// weight.
     pub revocable: bool,
     /// The CPU limit, which applies even if other CPUs are idle. `None` for no limit.
     pub cpus_max: Option<f64>,
@@ -37,17 +38,17 @@ pub struct Limits {
     /// The memory limit, at least 32 MiB. The container is killed if it exceeds it. `None` for no
     /// limit.
     pub memory_max_bytes: Option<u64>,
-    /// How many processes and threads it may have. `None` for no limit.
+    /// How many processes and threads the container may have. `None` for no limit.
     pub processes_max: Option<u64>,
-    /// The devices that it may use in addition to the usual ones, such as `/dev/null`. `None` for
-    /// all. While the container runs, only
+    /// The devices that the container may use in addition to the standard ones, such as
+    /// `/dev/null`. `None` allows all devices. While the container runs, only
     /// [`Groups::change_devices`](super::Groups::change_devices) changes them.
     pub devices: Option<Vec<Device>>,
 }
 
 impl Limits {
-    /// The usual limits for a request: no more memory than requested, no swap, all idle CPUs,
-    /// 4096 processes, all devices.
+    /// The default limits for a container with these requests: no more memory than requested, no
+    /// swap, no CPU quota, 4096 processes, and access to all devices.
     #[must_use]
     pub fn new(cpus: f64, memory_bytes: u64) -> Limits {
         Limits {
@@ -75,7 +76,8 @@ impl Limits {
         exceeds.then_some(1_000 - thousandths)
     }
 
-    /// Sets all limits that the directory controls. `is_new` says that nothing is in it yet.
+    /// Writes the limits for all controllers of `directory`. `is_new` means that the cgroup was
+    /// just created and has no processes yet.
     pub(super) fn apply(&self, directory: &Directory, is_new: bool) -> Result<(), String> {
         if directory.has(Controller::Memory) {
             memory::apply(directory, self, is_new)?;
@@ -106,9 +108,10 @@ impl Limits {
         let path = |name| directory.path.join(name);
         let write_quota: fn(&Path, &str) -> Result<(), String> = match quota {
             Some(_) => write,
-            // A new cgroup has no quota. For each write, the kernel would check all other cgroups.
+            // Skip the write, because a new cgroup has no quota anyway. Each write makes the kernel
+            // check all other cgroups.
             None if is_new => |_, _| Ok(()),
-            // A kernel without quotas lacks the files for them.
+            // The quota files are missing if the kernel does not support CPU quotas.
             None => write_if_exists,
         };
         match directory.version {
@@ -136,7 +139,8 @@ impl Limits {
         let file = directory.path.join("devices.allow");
         let allow = |devices: &[Device]| write_each(&file, devices.iter().map(Device::to_string));
         allow(&Device::with_usual(devices)).or_else(|_| {
-            // An agent in a container lacks some of the usual devices, and cannot pass them on.
+            // An agent that itself runs in a container may lack some of the standard devices, and
+            // cannot grant those. Retry them one at a time, and ignore failures.
             for usual in Device::with_usual(&[]) {
                 let _ = allow(&[usual]);
             }

@@ -1,4 +1,4 @@
-//! Memory limits, and what to report when a container has reached its own.
+//! Sets memory limits, and describes the failure of a container that has reached its limit.
 
 use super::directory::Directory;
 use super::files::{number, numbers, try_write, write, write_if_exists};
@@ -10,7 +10,8 @@ use std::path::Path;
 /// The smallest limit, as in Mesos. Many programs cannot even start with less.
 const BYTES_MIN: u64 = 32 << 20;
 
-/// The kernel reserves memory in steps, so a container may run out of it slightly below its limit.
+/// How far below its limit a container may run out of memory, because the kernel reserves memory in
+/// batches.
 const ALMOST_BYTES: u64 = 2 << 20;
 
 /// Why the kernel killed processes of a container.
@@ -18,7 +19,8 @@ const ALMOST_BYTES: u64 = 2 << 20;
 pub struct Limitation {
     /// The message for the task's status, in Mesos' words, with statistics.
     pub message: String,
-    /// How much memory the container used at most, for the status' limited resource `mem`.
+    /// The container's peak memory usage. The task's status reports it as the limited resource
+    /// `mem`.
     pub memory_bytes: u64,
 }
 
@@ -37,13 +39,15 @@ fn apply_1(directory: &Path, request: u64, most: Option<u64>, is_new: bool) -> R
     let path = |name| directory.join(name);
     write(&path("memory.soft_limit_in_bytes"), &request.to_string())?;
     let limit = path("memory.limit_in_bytes");
-    // The sum of memory and swap. The file is missing if the kernel does not count swap.
+    // This file limits memory plus swap. It is missing if the kernel does not account for swap.
     let with_swap = path("memory.memsw.limit_in_bytes");
     let text = most.map_or(String::from("-1"), |most| most.to_string());
     if is_new {
-        // Old kernels refuse this in inner cgroups. The limit holds without it.
+        // Ignore errors: old kernels refuse to set the swappiness of nested cgroups, and the memory
+        // limit applies regardless.
         let _ = try_write(&path("memory.swappiness"), "0");
-        // The kernel never accepts a sum that is lower than the limit.
+        // The order matters: the kernel never lets the limit on memory plus swap be lower than the
+        // memory limit.
         write(&limit, &text)?;
         write_if_exists(&with_swap, &text)
     } else if is_raised(&limit, most) {
@@ -56,8 +60,8 @@ fn apply_1(directory: &Path, request: u64, most: Option<u64>, is_new: bool) -> R
 
 fn apply_2(directory: &Path, request: u64, most: Option<u64>, is_new: bool) -> Result<(), String> {
     let path = |name| directory.join(name);
-    // Protect the request only where the container may use more. If all memory of a host were
-    // protected, the kernel could not reclaim any.
+    // Protect the requested memory from reclaim only if the container's limit is higher than its
+    // request. If all of a host's memory were protected, the kernel could not reclaim any.
     let exceeds = most.is_none_or(|most| most > request);
     let protected = if exceeds { request } else { 0 };
     write(&path("memory.low"), &protected.to_string())?;
@@ -153,7 +157,7 @@ fn summary(is_own: bool, limit: Option<u64>, used: u64) -> String {
     format!("{cause}: Requested: {limit} Maximum Used: {used}\n")
 }
 
-/// The number in the largest unit that shows it exactly, as Mesos prints it.
+/// Formats a byte count in the largest unit that represents it exactly, as Mesos does.
 fn bytes_text(bytes: u64) -> String {
     let units = ["B", "KB", "MB", "GB", "TB"];
     let exact = (bytes.trailing_zeros() / 10).min(4);

@@ -10,7 +10,8 @@ use std::fmt::Display;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// What version 2 can control. It needs no controller for the rest.
+/// The controllers that are enabled in cgroup v2. It provides the other features without a
+/// controller.
 pub const CONTROLLERS_2: [Controller; 4] = [
     Controller::Cpu,
     Controller::Memory,
@@ -21,10 +22,11 @@ pub const CONTROLLERS_2: [Controller; 4] = [
 /// The longest name of a file or directory in Linux.
 const NAME_BYTES_MAX: usize = 255;
 
-/// The cgroup that receives the processes which were in the parent of the containers' cgroup.
+/// The name of the child cgroup into which [`vacate`] moves a cgroup's processes.
 const MOVED: &str = "tepui-moved";
 
-/// How often the processes of a cgroup are moved. They can fork in the meantime.
+/// The maximum number of rounds of moving a cgroup's processes. Several may be needed, because the
+/// processes can fork in the meantime.
 const MOVES_MAX: usize = 100;
 
 /// Whether the host may be changed.
@@ -36,11 +38,11 @@ pub enum Intent {
     Survey,
 }
 
-/// Finds or creates the directory for containers: at the hierarchy's root or, for an ordinary user,
-/// in the outermost cgroup that belongs to that user.
+/// Finds or creates the parent cgroup for containers: at the hierarchy's root or, for an
+/// unprivileged user, in the outermost cgroup that belongs to that user.
 ///
 /// # Errors
-/// When this process may create cgroups nowhere.
+/// If this process has no permission to create cgroups anywhere in the hierarchy.
 pub(crate) fn root(hierarchy: &Hierarchy, name: &str, intent: Intent) -> Result<PathBuf, String> {
     let own = hierarchy.own.as_deref().unwrap_or(&hierarchy.mount_point);
     let visible = own
@@ -67,8 +69,8 @@ pub(crate) fn root(hierarchy: &Hierarchy, name: &str, intent: Intent) -> Result<
     Err(refused.unwrap_or_default())
 }
 
-/// Enables the controllers of cgroup v2 for the containers in `root`. Returns those that work, and
-/// adds the reasons for others to `missing`.
+/// Enables the cgroup v2 controllers for the containers in `root`. Returns the controllers that
+/// work. For each one that does not, adds the reason to `missing`.
 pub fn enable(
     root: &Path,
     intent: Intent,
@@ -101,12 +103,14 @@ pub fn enable(
 /// `memory` in a cgroup with processes. It accepts `cpu`, but then no process can enter the
 /// children.
 fn vacate(directory: &Path) -> Result<(), String> {
-    // Only the host's root lacks this file. It may have both processes and controllers.
+    // Only the host's root cgroup lacks `cgroup.type`. That cgroup may have both processes and
+    // controllers, so nothing needs to move.
     let Ok(kind) = fs::read_to_string(directory.join("cgroup.type")) else {
         return Ok(());
     };
     if kind.trim() == "domain threaded" {
-        // An older agent has enabled controllers here. If this fails, so does the move below.
+        // An older agent has enabled controllers while this cgroup had processes. Disable them
+        // first. Errors are ignored, because the move below then fails too.
         let inner = names(directory)
             .into_iter()
             .map(|name| directory.join(name));
@@ -155,7 +159,8 @@ pub(crate) fn enable_nested(outer: &Directory) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether a file with names of controllers has this one.
+/// Whether a control file that lists controllers, such as `cgroup.controllers`, includes
+/// `controller`.
 fn lists(file: &Path, controller: Controller) -> bool {
     let names = fs::read_to_string(file).unwrap_or_default();
     let wanted = controller.to_string();
@@ -197,10 +202,10 @@ fn not_enabled(directory: &Path, controller: Controller, error: &dyn Display) ->
     format!("cannot enable the controller '{controller}' in {path}: {error}")
 }
 
-/// Checks that the name is one part of a path, and that the kernel accepts it.
+/// Checks that `name` is a single path component that the kernel accepts.
 ///
 /// # Errors
-/// When it is not.
+/// If the name is invalid.
 pub fn check_name(name: &str) -> Result<(), super::Error> {
     let is_path = matches!(name, "" | "." | "..") || name.contains(['/', '\0', '\n']);
     if is_path || name.len() > NAME_BYTES_MAX {

@@ -1,5 +1,5 @@
-//! Keeps what must outlive the agent out of the cgroups of the agent's service. systemd kills all
-//! processes in them when the service stops or restarts.
+//! Keeps processes that must outlive the agent out of the cgroups of the agent's systemd service.
+//! systemd kills all processes in those cgroups when the service stops or restarts.
 
 use super::Error;
 use super::files::write;
@@ -16,29 +16,29 @@ const WATCHDOG_CGROUP: &str = "tepui-keepers";
 pub(super) fn tracking() -> Vec<Hierarchy> {
     let read = |path| fs::read_to_string(path).unwrap_or_default();
     let mut found = of_services(&read("/proc/self/mountinfo"), &read("/proc/self/cgroup"));
-    // The root belongs to no service.
+    // Skip hierarchies in which this process is in the root cgroup, which belongs to no service.
     found.retain(|hierarchy| hierarchy.own.as_ref() != Some(&hierarchy.mount_point));
     found
 }
 
-/// Moves a child of this process out of this process's service.
+/// Moves a child of this process out of this process's systemd service.
 ///
 /// # Errors
-/// When this process may create no cgroup, or the child has exited.
+/// If this process lacks permission to create a cgroup, or the child has exited.
 pub fn leave_service(pid: u32) -> Result<(), Error> {
     let leave = |hierarchy: &Hierarchy| {
         let group = root(hierarchy, WATCHDOG_CGROUP, Intent::Prepare)?;
         write(&group.join("cgroup.procs"), &pid.to_string())
     };
-    // Try all: only one of them may matter to the service manager.
+    // Try every hierarchy even if one fails, because the service manager may use only one of them.
     let left: Vec<_> = tracking().iter().map(leave).collect();
     left.into_iter()
         .collect::<Result<(), String>>()
         .map_err(Error::Move)
 }
 
-/// The service of this process, if containers in the directory `name` cannot leave it. Changes
-/// nothing.
+/// The name of this process's systemd service, if containers under the parent cgroup `name` would
+/// be inside that service. Changes nothing.
 #[must_use]
 pub fn enclosing_service(name: &str) -> Option<String> {
     tracking().iter().find_map(|hierarchy| {
@@ -51,8 +51,8 @@ pub fn enclosing_service(name: &str) -> Option<String> {
     })
 }
 
-/// The cgroup of the innermost unit around `group`, if that is a service. A scope, such as that of
-/// a terminal, is not restarted.
+/// The cgroup of the innermost systemd unit that contains `group`, if that unit is a service.
+/// Scopes, such as a terminal session, are ignored because systemd does not restart them.
 fn service_of(group: &Path) -> Option<&Path> {
     let is =
         |directory: &Path, kind: &str| directory.extension().is_some_and(|found| found == kind);

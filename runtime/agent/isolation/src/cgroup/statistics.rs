@@ -1,4 +1,4 @@
-//! What a container uses, under the names of Mesos' `/monitor/statistics`.
+//! The resource usage of a container, with the field names of Mesos' `/monitor/statistics`.
 
 use super::directory::Directory;
 use super::files::{number, numbers};
@@ -9,15 +9,16 @@ use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::time::SystemTime;
 
-/// Clock ticks per second in the kernel's files. Linux defines this value, whatever the kernel's
-/// own clock is.
+/// The clock ticks per second in the kernel's statistics files. Linux fixes this value, regardless
+/// of the kernel's internal tick rate.
 const TICKS_PER_SEC: f64 = 100.0;
 
-/// Declares the struct. JSON leaves out what the host does not measure.
+/// Declares the `Statistics` struct. Its JSON form omits the values that the host does not measure.
 macro_rules! statistics {
     ($($name:ident: $kind:ty,)*) => {
-        /// What a container uses. The names are those of Mesos' `ResourceStatistics`, and contain
-        /// the units. `None` is what the host does not measure.
+        /// The resource usage of a container. The field names are those of Mesos'
+        /// `ResourceStatistics`, and include the units. A field is `None` if the host does not
+        /// measure it.
         #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
         #[expect(missing_docs, reason = "Mesos' names, with units")]
         pub struct Statistics {
@@ -60,7 +61,8 @@ statistics! {
 }
 
 impl Statistics {
-    /// Starts with the time and the limits. Without a memory limit, the host's size is reported.
+    /// Creates statistics that contain only the current time and the limits. Without a memory
+    /// limit, the host's total memory is reported as the limit.
     pub(super) fn of_limits(limits: &Limits) -> Statistics {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
         let host_memory = || {
@@ -77,7 +79,7 @@ impl Statistics {
         }
     }
 
-    /// Adds all that the directory measures.
+    /// Fills in all values that the controllers of `directory` measure.
     pub(super) fn add(&mut self, directory: &Directory) {
         if directory.version == Version::Two {
             self.add_cpu_time_2(&directory.path);
@@ -121,7 +123,7 @@ impl Statistics {
         let seconds = |name| used.get(name).map(|micros| *micros as f64 / 1e6);
         self.cpus_user_time_secs = seconds("user_usec");
         self.cpus_system_time_secs = seconds("system_usec");
-        // Absent unless version 2 also controls the CPUs.
+        // The throttling counters exist only if the `cpu` controller is enabled in cgroup v2.
         if let Some(periods) = used.get("nr_periods") {
             self.cpus_nr_periods = Some(*periods);
             self.cpus_nr_throttled = used.get("nr_throttled").copied();
@@ -155,7 +157,8 @@ impl Statistics {
         self.mem_unevictable_bytes = part("unevictable");
     }
 
-    /// Mesos reports both under an old and a new name.
+    /// Sets the anonymous memory (`programs`) and the page cache (`files`). Mesos reports each of
+    /// them under both an old and a new name.
     fn set_memory_parts(&mut self, programs: Option<u64>, files: Option<u64>) {
         self.mem_rss_bytes = programs;
         self.mem_anon_bytes = programs;

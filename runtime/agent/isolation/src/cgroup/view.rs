@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 /// Where programs look for cgroups.
 const TOP: &str = "/sys/fs/cgroup";
 
-/// The v1 hierarchies that a container sees, and whether the JVM needs them: it ignores all limits
-/// if one of those is not mounted.
+/// The v1 hierarchies that a container sees: the name, the controller, and whether the JVM requires
+/// the hierarchy. The JVM ignores all limits if a required hierarchy is not mounted.
 const SHOWN: [(&str, Option<Controller>, bool); 5] = [
     ("cpu", Some(Controller::Cpu), true),
     ("cpuacct", Some(Controller::CpuAccounting), true),
@@ -30,7 +30,8 @@ impl Group {
             .or_else(|| self.with(Controller::Cpu))?;
         let top = Path::new(TOP);
         if limited.version == Version::Two {
-            // The processes are in a directory below this one, which has no limits.
+            // Mount the cgroup that has the limits. The container's processes are in its leaf
+            // child, which has none.
             return Some(vec![read_only(&limited.path, top)]);
         }
         let inherited = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
@@ -41,8 +42,9 @@ impl Group {
             if let Some(own) = own.filter(|own| own.version == Version::One) {
                 mounts.push(read_only(&own.path, &target));
             } else if is_needed && let Some(source) = directory_in(&inherited, name) {
-                // The container stays in the agent's cgroup here, which may contain cgroups of
-                // others. It is covered, and so only appears in the list of mounts.
+                // In this hierarchy the container stays in the agent's cgroup, which may contain
+                // unrelated cgroups. Cover it with an empty directory, so that it appears only in
+                // the mount table.
                 mounts.extend([read_only(&source, &target), empty(&target)]);
             }
         }
@@ -72,7 +74,8 @@ fn read_only(source: &Path, target: &Path) -> Mount {
     })
 }
 
-/// A directory that belongs to root of the host, so that the container cannot write to it.
+/// An empty mount at `target` that belongs to the host's root user, so that the container cannot
+/// write to it.
 fn empty(target: &Path) -> Mount {
     Mount::Tmpfs(Tmpfs {
         target: target.to_owned(),

@@ -56,8 +56,8 @@ impl Signals {
     }
 
     /// Like [`Signals::attend`], for a container's program, which receives `stop` instead of
-    /// SIGTERM. After that signal, also waits for all other processes in the container: a shell
-    /// exits immediately, while its children may need their grace period. The agent kills the
+    /// SIGTERM. After that signal, also waits for all other processes in the container, because a
+    /// shell exits immediately while its children may need their grace period. The agent kills the
     /// container when the grace period is over.
     pub(super) fn attend_container(
         &self,
@@ -80,9 +80,10 @@ impl Signals {
         status
     }
 
-    /// Waits until this process has no children. Sends `stop` once to each of their process groups,
-    /// unless it is in `signalled`. Processes that still have a parent are left to it: a database,
-    /// for example, stops its workers in a specific order.
+    /// Waits until this process has no children. Sends `stop` once to each child's process group,
+    /// except the group `signalled`, which has already received it. Processes that still have
+    /// another parent are not signalled: a database, for example, stops its own workers in a
+    /// specific order.
     fn stop_orphans(&self, signalled: Pid, stop: Signal, relay: &mut Relay) {
         let mut signalled = BTreeSet::from([signalled.as_raw_nonzero()]);
         while reap() {
@@ -99,13 +100,15 @@ impl Signals {
         }
     }
 
-    /// Copies output until a signal arrives. `None` if that signal has no name.
+    /// Copies the program's output until a signal arrives, and returns that signal. `None` if
+    /// [`Signal`] has no name for it.
     fn next(&self, relay: &mut Relay) -> Option<Signal> {
         loop {
             let files = [self.0.as_fd()].into_iter().chain(relay.pipes());
             let files = files.map(|file| PollFd::from_borrowed_fd(file, PollFlags::IN));
             let mut waiting: Vec<PollFd<'_>> = files.collect();
-            // A wait that is interrupted finds nothing, and is repeated.
+            // Ignore errors: after an interrupted `poll`, the loop finds nothing to read and polls
+            // again.
             let _ = poll(&mut waiting, None);
             let has_signal = !waiting[0].revents().is_empty();
             let has_output = waiting[1..].iter().any(|pipe| !pipe.revents().is_empty());
@@ -137,13 +140,14 @@ fn children() -> Vec<Pid> {
     let pids = listed
         .split_ascii_whitespace()
         .filter_map(|pid| Pid::from_raw(pid.parse().ok()?));
-    // A container that may mount file systems can replace /proc.
+    // Verify that each pid is really a child. The list comes from `/proc`, which a container with
+    // permission to mount can replace.
     let only_look = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
     pids.filter(|pid| waitid(WaitId::Pid(*pid), only_look).is_ok())
         .collect()
 }
 
-/// `None` for a process group outside of this pid namespace.
+/// The process group of `process`. `None` if that group is outside this PID namespace.
 fn group_of(process: Pid) -> Option<Pid> {
     let process = nix::unistd::Pid::from_raw(process.as_raw_nonzero().get());
     Pid::from_raw(nix::unistd::getpgid(Some(process)).ok()?.as_raw())

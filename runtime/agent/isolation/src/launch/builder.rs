@@ -20,11 +20,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 
-/// The program that serves as the helper processes. Find it once, when the agent starts.
+/// The binary from which the helper processes of containers are started. Create this value once,
+/// when the agent starts.
 #[derive(Debug)]
 pub struct Helper {
     path: PathBuf,
-    /// Keeps `path` valid.
+    /// The open file that `path` refers to, if `path` is in `/proc`. It must stay open.
     _file: Option<OwnedFd>,
     /// The connection to the launcher, once it was started.
     pub(super) launcher: Mutex<Option<Arc<OwnedFd>>>,
@@ -57,8 +58,9 @@ impl Helper {
     /// the kernel cannot share all pages of a large one between containers.
     #[must_use]
     pub fn at(path: &Path) -> Helper {
-        // A program in a container can reach the file of its helper through /proc. Root there could
-        // overwrite it, and so take over the host (CVE-2019-5736).
+        // Run the helper from a write-protected file. A program in a container can reach the
+        // helper's binary through /proc, so root in the container could otherwise overwrite it and
+        // take over the host (CVE-2019-5736).
         match write_protected(path).or_else(|_| sealed_copy(path)) {
             Ok(file) => Helper {
                 path: PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd())),
@@ -75,13 +77,14 @@ impl Helper {
         }
     }
 
-    /// Prepares a container. `stdin` is the program's input, by default an empty one.
+    /// Prepares the launch of a container. `stdin` is the program's input, which is empty by
+    /// default.
     ///
-    /// Spawn the command with the agent's own reaper, and drop it afterwards. The child's exit
-    /// status is the program's exit code, or 128 + signal.
+    /// Spawn the returned command with the agent's own reaper, and drop the command afterwards. The
+    /// child's exit status is the program's exit code, or 128 + signal.
     ///
     /// # Errors
-    /// When the spec contradicts itself, or when the host has no more files.
+    /// If the spec is inconsistent, or the host has run out of file descriptors.
     pub fn launch(&self, spec: &ContainerSpec, stdin: Option<OwnedFd>) -> Result<Launch, Error> {
         let (ours, theirs) = UnixStream::pair().map_err(Error::host("create a socket"))?;
         let report = Waiting(ours).send(spec, stdin)?;
@@ -126,8 +129,8 @@ impl Waiting {
     }
 }
 
-/// Copies a program into memory, where it cannot be written any more. This is for hosts on which
-/// [`write_protected`] fails, and takes as much memory as the program has bytes.
+/// Copies a binary into a sealed in-memory file, which cannot be modified. This is the fallback for
+/// hosts on which [`write_protected`] fails. It uses as much memory as the binary's size.
 fn sealed_copy(path: &Path) -> io::Result<OwnedFd> {
     if !geteuid().is_root() {
         return Err(io::ErrorKind::PermissionDenied.into());
@@ -140,28 +143,29 @@ fn sealed_copy(path: &Path) -> io::Result<OwnedFd> {
     Ok(copy.into())
 }
 
-/// Opens a program through a file system in which it cannot be written: an overlay without an upper
-/// layer, which is mounted nowhere.
+/// Opens a binary through a file system that cannot be written: an overlay that has no upper layer
+/// and is not attached to any mount point.
 fn write_protected(path: &Path) -> io::Result<OwnedFd> {
     let real = fs::canonicalize(path)?;
     let (Some(directory), Some(name)) = (real.parent(), real.file_name()) else {
         return Err(io::ErrorKind::InvalidInput.into());
     };
-    // An overlay needs two layers. `/dev` exists everywhere, and is never looked into: the file is
-    // in the first one. If the directory's name has a colon or more than 250 bytes, the kernel
-    // refuses it.
+    // An overlay needs two lower layers, so add `/dev` as a dummy. It exists on every host, and is
+    // never searched because the binary is in the first layer. The kernel refuses a directory whose
+    // path contains a colon or is longer than 250 bytes.
     let mut layers = directory.as_os_str().to_owned();
     layers.push(":/dev");
     let overlay = fsopen("overlay", FsOpenFlags::FSOPEN_CLOEXEC)?;
     fsconfig_set_string(&overlay, "lowerdir", &layers)?;
-    // With `xino`, the file keeps its inode number, which is checked below.
+    // Turn `xino` off, so that the file keeps its original inode number, which is checked below.
     fsconfig_set_string(&overlay, "xino", "off")?;
     fsconfig_create(&overlay)?;
     let attributes = MountAttrFlags::MOUNT_ATTR_RDONLY;
     let mount = fsmount(&overlay, FsMountFlags::FSMOUNT_CLOEXEC, attributes)?;
     let flags = OFlags::PATH | OFlags::CLOEXEC | OFlags::NOFOLLOW;
     let file = File::from(openat(&mount, name, flags, Mode::empty())?);
-    // While this process runs, its file may have been replaced by another version.
+    // Check that this is still the same file. The binary may have been replaced by another version
+    // since this process started.
     let found = file.metadata()?;
     let expected = fs::metadata(path)?;
     match (found.ino(), found.len()) == (expected.ino(), expected.len()) {

@@ -19,7 +19,8 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
     stage.end_with_parent()?;
     // Programs in the container can see this process. They must not reach its files or memory.
     set_dumpable_behavior(DumpableBehavior::NotDumpable).cannot("protect the init")?;
-    // Process 1 adopts orphans anyway. A container may share the host's process ids, though.
+    // Become a subreaper. Process 1 adopts orphans anyway, but this process is not process 1 if the
+    // container shares the host's PID namespace.
     set_child_subreaper(Some(Pid::INIT)).cannot("adopt orphans")?;
     let spec = stage.spec;
     let stop = spec.stop_signal.map_or(Ok(Signal::TERM), signal_of)?;
@@ -27,7 +28,8 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
     let (running, user_namespace) = start(stage, spec)?;
     privileges::keep_only_kill(user_namespace.as_ref())?;
     drop(user_namespace);
-    // The kernel forgets this setting when a process changes its privileges.
+    // Set the parent-death signal again, because the kernel clears it when a process changes its
+    // privileges.
     stage.end_with_parent()?;
     stage.release_files()?;
     Ok(signals.attend_container(&running, stop, &mut stage.relay))
@@ -44,7 +46,7 @@ fn start(stage: &mut Stage, spec: &ContainerSpec) -> Result<(Running, Option<Own
         // container.
         namespaces::choose_pids(&Namespace::New)?;
     }
-    // The starter gets ready while the mounts are being made.
+    // Start the starter process now, so that it initializes while this process creates the mounts.
     let mut program = Program::start(stage)?;
     let made = mounts::make(spec, Some(&mut program))?;
     let running = program.release(stage, spec, &made.tree, made.owned)?;

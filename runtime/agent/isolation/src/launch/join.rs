@@ -8,9 +8,9 @@ use rustix::process::{Pid, PidfdFlags, pidfd_open};
 use std::fs;
 use std::os::fd::OwnedFd;
 
-/// The first process inside of a container, to be named in the spec of a program that joins it.
-/// `supervisor` is the pid of the agent's child. `None` if the container has no process yet, or has
-/// ended.
+/// The first process inside a container. Put it in the spec of a program that joins the container.
+/// `supervisor` is the pid of the container's supervisor. `None` if the container has no process
+/// yet, or has exited.
 #[must_use]
 pub fn first_process(supervisor: u32) -> Option<Process> {
     Process::read(first_pid(supervisor)?)
@@ -24,17 +24,20 @@ pub fn first_pid(supervisor: u32) -> Option<u32> {
     children.split_ascii_whitespace().next()?.parse().ok()
 }
 
-/// Opens the process whose container is joined, and the container's files. The processes that this
-/// one starts from now on are members of the container.
+/// Opens `process`, whose container is being joined, and that container's root directory. Also
+/// switches PID namespaces, so that the children that this process starts from now on are inside
+/// the container.
 pub(super) fn open(process: Process) -> Result<(OwnedFd, Tree), String> {
     let gone = || format!("the container of process {} has ended", process.pid);
     let pid = i32::try_from(process.pid).ok().and_then(Pid::from_raw);
     let opened = pidfd_open(pid.ok_or_else(gone)?, PidfdFlags::empty()).map_err(|_| gone())?;
     let tree = Tree::of_process(process.pid).map_err(|_| gone())?;
-    // A program that is process 1 has another namespace than the init.
+    // Use the namespace of the init's children. If the container's program runs as process 1, it is
+    // in a different PID namespace than the init.
     let pids =
         fs::File::open(format!("/proc/{}/ns/pid_for_children", process.pid)).map_err(|_| gone())?;
-    // All three descriptors are bound to one process, so verify its start time after opening them.
+    // The pid may have been reused. Each of the three descriptors stays bound to the process that
+    // it was opened for, so it is enough to verify the start time after opening them.
     if !process.exists() {
         return Err(gone());
     }
@@ -51,7 +54,8 @@ pub(super) fn enter(target: &OwnedFd, maps_ids: bool) -> Result<(), String> {
         | CloneFlags::CLONE_NEWUTS
         | CloneFlags::CLONE_NEWNET
         | CloneFlags::CLONE_NEWCGROUP;
-    // A process cannot enter the user namespace that it is in.
+    // Enter the user namespace only if the container has its own. The kernel refuses to enter the
+    // user namespace that a process is already in.
     kinds.set(CloneFlags::CLONE_NEWUSER, maps_ids);
     setns(target, kinds).cannot("enter the container")
 }

@@ -24,16 +24,19 @@ use std::ptr::NonNull;
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// The only variable of a launcher. Each supervisor overwrites it with its label.
+/// The launcher's only environment variable. Each forked supervisor overwrites its memory with the
+/// supervisor's label.
 const VARIABLE: &str = "TEPUI_LAUNCHER";
 
-/// The longest label: a name and a path. A longer one is cut off.
+/// The maximum length of a label, which consists of a variable name and a path. A longer label is
+/// truncated.
 const LABEL_BYTES_MAX: usize = 4_200;
 
 /// How long a launcher may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What a supervisor has before it receives its spec.
+/// The label and the open files that a supervisor gets when it is forked, before it receives its
+/// spec.
 #[derive(Clone, Copy, Debug)]
 pub struct Inherited<'a> {
     /// `NAME=value`, which is shown as the environment of the container's helper processes.
@@ -48,12 +51,13 @@ pub struct Inherited<'a> {
 }
 
 impl Helper {
-    /// Starts a supervisor, as a child of this process. That is much cheaper than
-    /// [`Helper::launch`], because no program is loaded. `spawn` is called if there is no launcher
-    /// yet, or if it has ended. A launcher ends when this value is dropped.
+    /// Has the launcher fork a supervisor, which becomes a child of this process. That is much
+    /// cheaper than [`Helper::launch`], because no binary is loaded. `spawn` is called to start a
+    /// launcher if there is none yet, or if it has exited. The launcher exits when this `Helper` is
+    /// dropped.
     ///
     /// # Errors
-    /// When the host has run out of files or processes.
+    /// If the host has run out of file descriptors or processes.
     pub fn supervisor(
         &self,
         inherited: Inherited<'_>,
@@ -62,7 +66,7 @@ impl Helper {
         let attempt = || {
             let launcher = self.launcher(&spawn)?;
             request(&launcher, inherited).inspect_err(|_| {
-                // Another thread may have replaced it already.
+                // Discard the broken connection, unless another thread has already replaced it.
                 self.current().take_if(|now| Arc::ptr_eq(now, &launcher));
             })
         };
@@ -84,7 +88,8 @@ impl Helper {
         if let Some(launcher) = &*current {
             return Ok(Arc::clone(launcher));
         }
-        // Packets keep the requests of several threads apart.
+        // A packet socket preserves message boundaries, so requests from several threads cannot
+        // interleave.
         let kind = SocketType::SEQPACKET;
         let flags = SocketFlags::CLOEXEC;
         let (ours, theirs) = socketpair(AddressFamily::UNIX, kind, flags, None)?;
@@ -120,7 +125,7 @@ fn request(
     let mut bytes = [0; 512];
     let count = loop {
         match ours.read(&mut bytes) {
-            // With a timeout, each signal interrupts the call.
+            // Retry. Because the socket has a timeout, any signal interrupts the call.
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             count => break count?,
         }
@@ -162,7 +167,8 @@ pub(super) fn environment() -> Option<&'static mut [u8]> {
 /// Forks a supervisor for each request on the standard input, until the agent closes it.
 pub(super) fn serve(environment: &mut [u8]) -> Result<(), String> {
     set_name(c"tepui-launcher").cannot("set the name of this process")?;
-    // Supervisors inherit it. If it cannot be read, each of them reports that.
+    // Cache the boot id now, so that the supervisors inherit it. If it cannot be read, each
+    // supervisor reports that itself.
     let _ = super::record::boot_id();
     let mut label = [0; LABEL_BYTES_MAX];
     environment.fill(0);
@@ -171,8 +177,8 @@ pub(super) fn serve(environment: &mut [u8]) -> Result<(), String> {
         if count == 0 {
             return Ok(());
         }
-        // Descriptors are missing if the host has run out of them. The agent then finds its socket
-        // closed.
+        // Fewer descriptors arrive if the host has run out of them. The request is then dropped,
+        // and the agent sees its socket close.
         if let Ok(files) = <[OwnedFd; 4]>::try_from(files) {
             match fork(Parent::Same) {
                 Ok(Some(_)) => {}
@@ -191,7 +197,7 @@ fn supervise(
     shown: &mut [u8],
 ) -> u8 {
     let inherit = || {
-        // This closes the launcher's socket.
+        // Replacing stdin also closes this process's copy of the launcher's socket.
         dup2_stdin(&line)?;
         dup2_stdout(stdout)?;
         dup2_stderr(stderr)?;
@@ -213,6 +219,7 @@ fn show(label: &[u8], environment: &mut [u8]) {
     #[allow(unsafe_code)]
     let cut =
         unsafe { set_virtual_memory_map_address(VirtualMemoryMapAddress::EnvironmentEnd, end) };
-    // An ordinary user may not do this. Empty entries then follow the label.
+    // Ignore errors: an unprivileged process may not move the end of its environment. Other
+    // processes then see empty entries after the label.
     let _ = cut;
 }

@@ -1,5 +1,5 @@
-//! A program that is nothing but the helper of containers. The agent can use it instead of its own,
-//! larger binary, and saves memory for each container.
+//! A standalone binary that contains only the container helper. The agent can use it instead of its
+//! own, larger binary, which saves memory for each container.
 
 use std::process::ExitCode;
 use tepui_isolation::launch::{HELPER, helper};

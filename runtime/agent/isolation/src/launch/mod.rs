@@ -76,8 +76,8 @@ pub fn helper() -> ExitCode {
     }))
 }
 
-/// Receives a spec, and runs its container. Returns the exit status. `me` is this process, if it
-/// was read already.
+/// Receives a spec, and runs its container. Returns the exit status. `me` is this process's pid and
+/// start time, if the caller has already read them.
 fn supervise(me: Option<Process>) -> u8 {
     leave_terminal();
     match Stage::receive(me) {
@@ -90,15 +90,15 @@ fn supervise(me: Option<Process>) -> u8 {
     }
 }
 
-/// Starts a session, so that this process does not end with the agent's terminal.
+/// Starts a new session, so that this process is not killed when the agent's terminal closes.
 fn leave_terminal() {
-    // This fails only for the leader of a process group, and no agent starts one.
+    // This fails only in a process group leader, and the agent never starts a helper as one.
     let _ = rustix::process::setsid();
 }
 
 /// Adds the failed action to an error message.
 trait Explain<T> {
-    /// `what` completes "cannot ..".
+    /// Converts the error to a message that starts with "cannot {what}".
     fn cannot(self, what: impl Display) -> Result<T, String>;
 }
 

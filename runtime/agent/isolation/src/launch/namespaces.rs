@@ -33,7 +33,8 @@ pub(super) fn enter(spec: &ContainerSpec) -> Result<(), String> {
         }
     }
     new.set(CloneFlags::CLONE_NEWNS, spec.has_own_mounts());
-    // The container's own cgroups look like the top ones. An image has no use for the others.
+    // In a new cgroup namespace, the container's own cgroups appear as the root cgroups. A
+    // container with an image has no use for any others.
     new.set(CloneFlags::CLONE_NEWCGROUP, spec.root.is_some());
     unshare(new).cannot("create namespaces")?;
     if let Some(name) = &spec.hostname {
@@ -62,7 +63,8 @@ fn open_ports() {
         ("ping_group_range", "0 2147483647"),
     ];
     for (name, value) in settings {
-        // Without these settings, only the programs that need them fail, and they say why.
+        // Ignore errors. If a setting is missing, only the programs that need it fail, and they
+        // report why.
         let _ = fs::write(format!("/proc/sys/net/ipv4/{name}"), value);
     }
 }

@@ -14,7 +14,7 @@ use rustix::thread::{
 };
 use std::os::fd::OwnedFd;
 
-/// Takes on a program's user and capabilities. This cannot be undone.
+/// Switches this process to a program's user and capabilities. This cannot be undone.
 pub(super) fn assume(ids: Option<&Ids>, capabilities: Option<Capabilities>) -> Result<(), String> {
     let Some(capabilities) = capabilities else {
         return ids.map_or(Ok(()), become_plain_user);
@@ -28,14 +28,16 @@ pub(super) fn assume(ids: Option<&Ids>, capabilities: Option<Capabilities>) -> R
     let is_root = rustix::process::geteuid().is_root();
     let effective = capabilities.effective(is_root);
     if is_root && capabilities.bounding() != effective {
-        // Otherwise root gets all bounding capabilities when it starts a program.
+        // Without these secure bits, root would regain every capability in the bounding set on
+        // `exec`.
         let bits = CapabilitiesSecureBits::NO_ROOT | CapabilitiesSecureBits::NO_ROOT_LOCKED;
         set_capabilities_secure_bits(bits).cannot("restrict root")?;
     }
     clear_ambient_capability_set().cannot("set capabilities")?;
     if capabilities.only_root() {
-        // Root gets them whenever it starts a program. If they were inheritable, other users of the
-        // container could gain them through files (CVE-2022-24769).
+        // Do not make the capabilities inheritable. Root regains them on every `exec` anyway, and
+        // other users in the container could gain inheritable ones through file capabilities
+        // (CVE-2022-24769).
         return set_capabilities(None, not_inheritable(effective)).cannot("set capabilities");
     }
     set_capabilities(None, all_of(effective)).cannot("set capabilities")?;
@@ -76,14 +78,15 @@ pub(super) fn keep_only_kill(user_namespace: Option<&OwnedFd>) -> Result<(), Str
     set_capabilities(None, not_inheritable(CapabilitySet::KILL)).cannot("drop capabilities")
 }
 
-/// Takes on a user with the capabilities that a login would give: all for root, none for others.
+/// Switches to a user, with the capabilities that a login would give: all for root, and none for
+/// other users.
 fn become_plain_user(ids: &Ids) -> Result<(), String> {
     become_user(ids)?;
     if ids.uid == 0 {
         return Ok(());
     }
-    // The kernel clears capabilities only when leaving root, but an agent may be another user with
-    // capabilities.
+    // Clear the capabilities explicitly. The kernel does so only when switching away from root, but
+    // the agent may run as another user that has capabilities.
     clear_ambient_capability_set()
         .and_then(|()| set_capabilities(None, all_of(CapabilitySet::empty())))
         .cannot("drop capabilities")
@@ -98,7 +101,7 @@ fn become_user(ids: &Ids) -> Result<(), String> {
         .collect();
     let group = Gid::from_raw_unchecked(*gid);
     let user = Uid::from_raw_unchecked(*uid);
-    // These calls change the calling thread only. This process has no other.
+    // These calls affect only the calling thread, which is this process's only thread.
     set_thread_groups(&groups)
         .and_then(|()| set_thread_res_gid(group, group, group))
         .and_then(|()| set_thread_res_uid(user, user, user))

@@ -16,7 +16,7 @@ use std::net::Shutdown;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 
-/// A program whose starter runs.
+/// A program that has not been executed yet. Its starter process is running.
 pub(super) struct Program {
     pid: Pid,
     line: UnixStream,
@@ -42,7 +42,8 @@ pub(super) struct Order {
 }
 
 impl Running {
-    /// Starts the program after [`starter::prepare_to_share_memory`].
+    /// Starts the program in a single step, with a starter that shares this process's memory.
+    /// Requires that [`starter::prepare_to_share_memory`] returned true.
     pub(super) fn at_once(stage: &Stage, made: Made) -> Result<Running, String> {
         let account = give_files(stage, &made.tree, made.owned)?;
         drop(made.tree);
@@ -54,10 +55,11 @@ impl Running {
         })
     }
 
-    /// Passes a signal on to the program and what it has started: a shell, for example, does not
-    /// tell its children.
+    /// Forwards a signal to the program's whole process group, because a shell, for example, does
+    /// not pass signals on to its children.
     pub(super) fn signal(&self, signal: Signal) {
-        // Signal only the program if it is process 1, which stops its children in its own order.
+        // If the program is process 1, signal it alone, so that it can stop its children in its own
+        // order.
         if self.is_process_1 || kill_process_group(self.pid, signal).is_err() {
             // The program has no process group yet, or has already exited.
             let _ = kill_process(self.pid, signal);
@@ -66,7 +68,8 @@ impl Running {
 }
 
 impl Program {
-    /// Starts the starter. It waits for [`Program::release`].
+    /// Forks the starter process, which waits for [`Program::release`] before it executes the
+    /// program.
     pub(super) fn start(stage: &mut Stage) -> Result<Program, String> {
         let (pid, line) = stage.start(&starter::ROLE)?;
         Ok(Program {
@@ -80,7 +83,7 @@ impl Program {
     /// Waits until the starter has its user namespace.
     pub(super) fn wait_until_ready(&mut self) -> Result<(), String> {
         if !self.is_ready {
-            // An error was reported by the starter itself.
+            // If the starter failed, it has already reported why, so return an empty error.
             let Ok((1, files)) = receive(&self.line, &mut [0]) else {
                 return Err(String::new());
             };
@@ -90,9 +93,9 @@ impl Program {
         Ok(())
     }
 
-    /// Gives the starter's user namespace its ids, and returns the namespace. `proc` is a `/proc`
-    /// that shows the container's pids: the host's has other numbers. Call
-    /// [`Program::wait_until_ready`] before.
+    /// Writes the id map of the starter's user namespace, and returns the namespace. `proc` must be
+    /// a `/proc` of the container's PID namespace, because the starter has a different pid in the
+    /// host's. Call [`Program::wait_until_ready`] first.
     pub(super) fn map_ids(
         &self,
         spec: &ContainerSpec,
@@ -124,8 +127,8 @@ impl Program {
         open("ns/user", OFlags::RDONLY).map(Some)
     }
 
-    /// Lets the starter become the program. `tree` is the program's root file system, `owned` are
-    /// files that will belong to the program's user.
+    /// Lets the starter execute the program. `tree` is the program's root file system. The
+    /// program's user becomes the owner of the files in `owned`.
     pub(super) fn release(
         mut self,
         stage: &Stage,
@@ -159,8 +162,9 @@ impl Program {
         self.line
             .shutdown(Shutdown::Write)
             .map_err(|_| String::new())?;
-        // An agent that comes back can fetch the terminal from here. For other programs, the
-        // terminal must break when the agent closes its end.
+        // If the container has a PID file, keep the terminal's master end open, so that a restarted
+        // agent can fetch it from this process. Otherwise close it, so that the terminal hangs up
+        // when the agent closes its own copy.
         let terminal = match spec.pid_file {
             Some(_) => terminal,
             None => {
@@ -185,18 +189,20 @@ fn give_files(stage: &Stage, tree: &Tree, owned: Vec<OwnedFd>) -> Result<Option<
         for file in &owned {
             mounts::give(file, owner)?;
         }
-        // A program can open its output again by a path such as /dev/stdout, if it owns it.
+        // A program can reopen its streams through paths such as /dev/stdout only if it owns them.
         let files = [stage.stdin()?.as_fd(), stdout(), stderr()];
         files
             .into_iter()
             .for_each(|file| mounts::give_output(file, owner));
     }
-    // These are files of the host. The program must not find them open in this process.
+    // Close these host files, so that the program cannot reach them through this process's
+    // descriptors.
     drop(owned);
     Ok(account)
 }
 
-/// Sets the limits of a starter. `None` is this process.
+/// Applies the spec's process limits to the starter with this pid. With `None`, applies them to
+/// this process.
 pub(super) fn set_limits(starter: Option<Pid>, spec: &ContainerSpec) -> Result<(), String> {
     for limit in &spec.rlimits {
         prlimit(starter, limit.resource(), limit.values())

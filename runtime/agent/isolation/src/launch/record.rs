@@ -1,4 +1,4 @@
-//! The files by which a restarted agent finds a container, and learns how it ended.
+//! The files with which a restarted agent finds a container and reads its exit status.
 
 use super::Explain;
 use crate::spec::{PidFile, Process};
@@ -32,7 +32,8 @@ impl Process {
 /// The line in `/proc/<pid>/stat`; `None` if there is no such process.
 #[must_use]
 pub fn stat_line(pid: u32) -> Option<String> {
-    // The line has 52 numbers. One large read replaces the seven calls of `read_to_string`.
+    // The buffer is large enough for the line's 52 fields. One large read replaces the seven system
+    // calls of `read_to_string`.
     let mut bytes = [0; 2_048];
     let mut file = File::open(format!("/proc/{pid}/stat")).ok()?;
     let count = file.read(&mut bytes).ok()?;
@@ -66,8 +67,9 @@ impl PidFile {
 }
 
 impl Claim<'_> {
-    /// Writes the PID file for this process, `me`, and releases the lock. The placeholder is reused
-    /// by [`write_status`], because creating a file is the most expensive step here.
+    /// Writes the PID file for this process, `me`, and releases the lock. The old placeholder file
+    /// is kept for [`write_status`] to reuse, because creating a file is the most expensive step
+    /// here.
     pub(super) fn write(self, me: Process, status_file: Option<&Path>) -> Result<(), String> {
         let PidFile { path, fields } = self.file;
         let (Process { pid, start_ticks }, boot) = (me, boot_id()?);
@@ -78,7 +80,8 @@ impl Claim<'_> {
         let status_file = status_file.filter(|file| file.parent() == path.parent());
         let fresh = unfinished(status_file.unwrap_or(path));
         let written = fs::write(&fresh, [&own, comma, others].concat()).and_then(|()| {
-            // Ext4 writes a file to the disk at once if a plain rename replaces another one.
+            // Exchange the two files instead of renaming one over the other. When a plain rename
+            // replaces a file, ext4 flushes the new file to disk immediately.
             match renameat_with(CWD, &fresh, CWD, path, RenameFlags::EXCHANGE) {
                 Ok(()) if status_file.is_some() => Ok(()),
                 Ok(()) => fs::remove_file(&fresh),
@@ -105,12 +108,14 @@ pub(super) fn boot_id() -> Result<&'static str, String> {
     Ok(ID.get_or_init(|| id.trim().to_owned()))
 }
 
-/// Stores the exit status. It is of use only to an agent that was restarted in the meantime.
+/// Writes the exit status to a file. Only an agent that was restarted while the container ran needs
+/// it.
 pub(super) fn write_status(path: &Path, status: u8) -> io::Result<()> {
     let fresh = unfinished(path);
     let text = format!("{status}\n");
     let mut options = File::options();
-    // Ext4 writes a file to the disk at once if it was emptied first.
+    // Do not truncate the file on opening: ext4 immediately flushes a file that is rewritten after
+    // being truncated.
     let mut file = options
         .write(true)
         .create(true)
@@ -121,8 +126,8 @@ pub(super) fn write_status(path: &Path, status: u8) -> io::Result<()> {
     fs::rename(fresh, path)
 }
 
-/// The name under which a file is written, so that it is never seen half written. It needs no
-/// fsync: after a power failure there is no container left to find.
+/// The temporary name under which a file is written, so that readers never see it half written. No
+/// fsync is needed, because no container survives a power failure.
 fn unfinished(path: &Path) -> PathBuf {
     let mut fresh = OsString::from(path);
     fresh.push(".new");

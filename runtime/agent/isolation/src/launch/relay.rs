@@ -21,7 +21,8 @@ const CHUNK_BYTES: usize = 64 << 10;
 #[derive(Default)]
 pub(super) struct Relay {
     streams: Vec<Stream>,
-    /// Never initialized, so that only the pages that output has filled take memory.
+    /// The copy buffer. It is never initialized, so that only the pages that have held output use
+    /// memory.
     buffer: Vec<u8>,
 }
 
@@ -54,8 +55,8 @@ impl Relay {
         self.streams.retain(|stream| stream.copy(buffer).is_some());
     }
 
-    /// Copies what is in the pipes now. It does not wait for their ends, which a process outside of
-    /// the container may have open.
+    /// Copies what is in the pipes now. Does not wait for end of file, because a process outside
+    /// the container may still hold a pipe open.
     pub(super) fn finish(&mut self) {
         for stream in self.streams.drain(..) {
             let mut left = ioctl_fionread(&stream.pipe).unwrap_or(0);
@@ -69,7 +70,8 @@ impl Relay {
 }
 
 impl Stream {
-    /// `install` puts the writing end of the pipe in the place of `current`.
+    /// Replaces the output file `current` with a pipe. `install` must put the pipe's write end in
+    /// place of `current`.
     fn replace(
         current: BorrowedFd<'_>,
         install: impl FnOnce(OwnedFd) -> Result<(), Errno>,
@@ -80,8 +82,9 @@ impl Stream {
         let file = File::from(current.try_clone_to_owned()?);
         let (pipe, writing) = pipe_with(PipeFlags::CLOEXEC)?;
         fcntl_setfl(&pipe, OFlags::NONBLOCK)?;
-        // A program may change its user before it opens /dev/stdout. The only path to a pipe leads
-        // through /proc, where the kernel closes a process's files to other users.
+        // Let every user open the pipe, because a program may change its user before it opens
+        // /dev/stdout. This is safe: a pipe can be reached only through /proc, where the kernel
+        // denies other users access to a process's descriptors.
         fchmod(&pipe, Mode::from_raw_mode(0o666))?;
         install(writing)?;
         Ok(Some(Stream { pipe, file }))

@@ -6,17 +6,18 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 
-/// Sent right before the starter becomes the program.
+/// The byte that the starter sends just before it executes the program.
 const STARTING: u8 = 0;
 
-/// Sent along with the terminal's master end. All other bytes are the text of an error.
+/// The byte that is sent along with the terminal's master end. Any byte other than these two is
+/// part of an error message.
 const TERMINAL: u8 = 1;
 
 /// The longest error that is read.
 const ERROR_BYTES_MAX: usize = 16 << 10;
 
-/// The result of a launch, while it is awaited. Wait for it in any way: with [`Report::wait`] on a
-/// thread that may block, or with [`Report::advance`] whenever the socket is readable.
+/// The pending result of a launch. Wait for it either with [`Report::wait`] on a thread that may
+/// block, or by calling [`Report::advance`] whenever the socket is readable.
 #[derive(Debug)]
 pub struct Report {
     socket: UnixStream,
@@ -27,8 +28,8 @@ pub struct Report {
 /// A container whose program was started.
 #[derive(Debug)]
 pub struct Started {
-    /// The master end of the program's terminal, if the spec asks for one. Bytes written to it are
-    /// typed, bytes read from it are shown.
+    /// The master end of the program's terminal, if the spec asks for one. Write to it to send
+    /// keyboard input, and read from it to get the program's output.
     pub terminal: Option<OwnedFd>,
 }
 
@@ -99,8 +100,8 @@ impl AsFd for Report {
     }
 }
 
-/// Reports an error. If the agent is gone, the error goes to the program's stderr. An empty one was
-/// reported by another stage.
+/// Reports an error to the agent, or to the program's stderr if the agent is gone. An empty error
+/// is skipped: it means that another stage has already reported the cause.
 pub(super) fn fail(report: Option<&OwnedFd>, error: &str) {
     if error.is_empty() {
         return;
@@ -111,12 +112,12 @@ pub(super) fn fail(report: Option<&OwnedFd>, error: &str) {
     }
 }
 
-/// Reports that the program is about to start. The agent may be gone.
+/// Reports that the program is about to start. Errors are ignored, because the agent may be gone.
 pub(super) fn starting(report: &OwnedFd) {
     let _ = send(report, &[STARTING], &[]);
 }
 
-/// Hands over a terminal. The agent may be gone.
+/// Sends the terminal's master end to the agent. Errors are ignored, because the agent may be gone.
 pub(super) fn terminal(report: &OwnedFd, master: &OwnedFd) {
     let _ = send(report, &[TERMINAL], &[master.as_fd()]);
 }

@@ -28,16 +28,16 @@ use std::os::unix::net::UnixStream;
 pub(super) struct Role {
     /// The process name, as shown by `ps`.
     pub(super) name: &'static CStr,
-    /// Does its work. Returns the exit status of the process.
+    /// The main function of this process. Returns its exit status.
     pub(super) run: fn(&mut Stage) -> Result<u8, String>,
 }
 
 /// How many files a stage receives at most.
 const FILES_MAX: usize = 4;
 
-/// What a stage works with.
+/// The state of one helper process: the supervisor, the init or the starter.
 pub(super) struct Stage {
-    /// The connection to the process that started this one. It breaks when that process ends.
+    /// The connection to the process that started this one. It closes when that process exits.
     pub(super) line: UnixStream,
     /// The pid of the agent.
     pub(super) agent_pid: u32,
@@ -50,7 +50,8 @@ pub(super) struct Stage {
     pub(super) target: Option<OwnedFd>,
     /// The output that this process copies. Only the supervisor has any.
     pub(super) relay: Relay,
-    /// `None` once the program has started, or another stage has taken over.
+    /// The program's stdin and the report socket. `None` once the program has started, or the next
+    /// stage has taken over.
     files: Option<Files>,
 }
 
@@ -64,8 +65,9 @@ struct Files {
 }
 
 impl Stage {
-    /// Receives what the agent has sent to this process's standard input. `None` if the agent has
-    /// given up the launch, or has ended. `me` is this process, if it was read already.
+    /// Receives the spec and files that the agent has sent to this process's stdin. `None` if the
+    /// agent has cancelled the launch, or has exited. `me` is this process's pid and start time, if
+    /// the caller has already read them.
     pub(super) fn receive(me: Option<Process>) -> Result<Option<Stage>, String> {
         let mut pid = [0; 4];
         let (count, files) = receive(stdin(), &mut pid).cannot("receive the container's record")?;
@@ -125,7 +127,8 @@ impl Stage {
         }
         drop(ours);
         self.line = theirs;
-        // These are files of the host, which no process in the container may have open.
+        // Close the output files. They are files of the host, which no process in the container may
+        // have open.
         self.relay = Relay::default();
         end(self.play(role))
     }
@@ -140,8 +143,8 @@ impl Stage {
         })
     }
 
-    /// Makes this process end when the one that started it does. The kernel forgets this when a
-    /// process changes its privileges.
+    /// Has the kernel kill this process when its parent exits. The kernel clears this setting when
+    /// a process changes its privileges.
     pub(super) fn end_with_parent(&self) -> Result<(), String> {
         set_parent_process_death_signal(Some(Signal::KILL)).cannot("watch the parent process")?;
         // The parent may already have exited. Check the socket, because the parent's PID is 0 in a
@@ -164,9 +167,11 @@ impl Stage {
     pub(super) fn release_files(&mut self) -> Result<(), String> {
         self.files = None;
         self.target = None;
-        // Any other working directory could not be unmounted while the container runs.
+        // Leave the working directory, which would otherwise keep its file system from being
+        // unmounted while the container runs.
         set_current_dir("/").cannot("leave the working directory")?;
-        // The input was replaced when this process started.
+        // Close stdout and stderr by overwriting them with stdin. That is harmless, because the
+        // real stdin was replaced when this process started.
         dup2_stdout(stdin()).cannot("close the output")?;
         dup2_stderr(stdin()).cannot("close the error output")
     }
@@ -180,7 +185,7 @@ fn decode(record: &File) -> Result<ContainerSpec, String> {
     postcard::from_bytes(&bytes).cannot("understand the container's record")
 }
 
-/// The parent of a new process.
+/// Which process becomes the parent of a forked process.
 #[derive(Clone, Copy)]
 pub(super) enum Parent {
     /// This process.
@@ -197,9 +202,10 @@ pub(super) fn fork(parent: Parent) -> Result<Option<Pid>, String> {
     };
     let flags = libc::c_long::from(flags);
     let none = std::ptr::null_mut::<u8>();
-    // SAFETY: this process has a single thread, so no lock is held by another one, and the copy may
-    // do all that this process may. The C library keeps the previous thread id, which it only needs
-    // for threads. Its own `fork` takes no flags, and writes to several pages to reset locks.
+    // SAFETY: this process has a single thread, so no other thread can hold a lock, and the child
+    // may do anything that this process may. In the child, the C library keeps the parent's cached
+    // thread id, which it only needs for threads. The library's own `fork` is not used, because it
+    // takes no flags, and writes to several pages to reset locks.
     #[allow(unsafe_code)]
     let forked = unsafe { libc::syscall(libc::SYS_clone, flags, none, none, none, none) };
     let pid = Errno::result(forked).cannot("start a helper process")?;
@@ -215,8 +221,8 @@ pub(super) fn end(status: u8) -> ! {
     }
 }
 
-/// Gives all signals their usual effect. The program would inherit those that the agent ignores,
-/// for example after `nohup`, and a shell could not even trap them.
+/// Restores the default action of all signals. Otherwise the program would inherit the signals that
+/// the agent ignores, for example under `nohup`, and a shell could not even trap them.
 pub(super) fn reset_signals() -> Result<(), String> {
     let fixed = [signal::SIGKILL, signal::SIGSTOP];
     for one in signal::Signal::iterator().filter(|one| !fixed.contains(one)) {
@@ -257,8 +263,8 @@ pub(super) fn receive(from: impl AsFd, bytes: &mut [u8]) -> io::Result<(usize, V
     Ok((received.bytes, files.collect()))
 }
 
-/// Closes all files except standard input and output. A file that the agent forgot to protect must
-/// not reach the container.
+/// Closes all descriptors except stdin, stdout and stderr. A descriptor that the agent opened
+/// without `CLOEXEC` must not leak into the container.
 pub(super) fn close_others() {
     let Ok(files) = fs::read_dir("/proc/self/fd") else {
         return;
@@ -267,7 +273,8 @@ pub(super) fn close_others() {
     let numbers = names.filter_map(|name| name.to_str()?.parse::<RawFd>().ok());
     let others: Vec<RawFd> = numbers.filter(|number| *number > 2).collect();
     for number in others {
-        // This list includes the directory that was read. It is closed already.
+        // Ignore errors: the list includes the descriptor of the directory listing itself, which is
+        // already closed.
         let _ = nix::unistd::close(number);
     }
 }

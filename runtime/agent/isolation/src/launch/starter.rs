@@ -26,17 +26,20 @@ pub(super) const ROLE: Role = Role {
     run,
 };
 
-/// The stack of a starter that shares the memory of the init. Only used pages take memory.
+/// The stack size of a starter that shares the init's memory. Only the pages that are used take
+/// memory.
 const STACK_BYTES: usize = 256 << 10;
 
 /// Executes the container's program. Returns only on failure.
 fn run(stage: &mut Stage) -> Result<u8, String> {
     let spec = stage.spec;
     set_oom_score(spec)?;
-    // Programs of a container that is joined can see this process. They must not reach its files or
-    // memory. This ends when it becomes the program.
+    // When this process joins a running container, that container's programs can see it. They must
+    // not be able to access its descriptors or memory. The setting is reset when this process
+    // executes the program.
     set_dumpable_behavior(DumpableBehavior::NotDumpable).cannot("protect the starter")?;
-    // A `/proc` shows the pid namespace of the process that makes it.
+    // A `/proc` shows the PID namespace of the process that creates it. So if the program is to be
+    // process 1 of its own namespace, the starter must create the `/proc`.
     let proc = spec.is_process_1.then(mounts::proc).transpose()?;
     if let Some(target) = &stage.target {
         join::enter(target, spec.id_map.is_some())?;
@@ -44,7 +47,7 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
         privileges::become_owner(map, stage.supervisor.pid)?;
         unshare(CloneFlags::CLONE_NEWUSER).cannot("create a user namespace")?;
     }
-    // Now the ids can be mapped, and the root file system be replaced.
+    // Tell the parent that it can now map the ids and switch the root file system.
     let files = Vec::from_iter(proc.as_ref().map(AsFd::as_fd));
     send(&stage.line, &[0], &files).map_err(parent_is_gone)?;
     drop(proc);
@@ -52,14 +55,17 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
     become_program(stage, order.account.as_ref(), terminal)
 }
 
-/// Takes on the program's user and restrictions, and runs it. Returns only if that fails.
+/// Switches to the program's user and restrictions, and executes the program. Returns only if that
+/// fails.
 fn become_program(
     stage: &Stage,
     account: Option<&Account>,
     terminal: Option<OwnedFd>,
 ) -> Result<u8, String> {
     let spec = stage.spec;
-    // A container has its own session. On the host, the agent finds the program by its session.
+    // A program with a terminal, or outside the host's PID namespace, gets its own session. Any
+    // other program stays in the supervisor's session, because the agent finds the container's
+    // processes by that session.
     let has_pids = spec.join.is_some() || spec.namespaces.pid != Namespace::Shared;
     if terminal.is_some() || has_pids {
         setsid().cannot("start a session")?;
@@ -86,7 +92,7 @@ fn become_program(
     if let Some(filter) = &spec.seccomp {
         filter.install()?;
     }
-    // A signal that arrived in the meantime takes effect now.
+    // Unblock all signals. A signal that arrived while they were blocked takes effect now.
     SigSet::empty()
         .thread_set_mask()
         .cannot("receive signals")?;
@@ -105,8 +111,9 @@ fn set_oom_score(spec: &ContainerSpec) -> Result<(), String> {
 /// running starter, to map IDs or set up a terminal, or if the starter could outlive it.
 pub(super) fn prepare_to_share_memory(spec: &ContainerSpec) -> bool {
     let is_plain = spec.root.is_none() && spec.terminal.is_none();
-    // The kernel lets no process trace one that has more capabilities. So the starter keeps them
-    // when it changes its user, until it has protected the shared memory again.
+    // Keep the capabilities across the starter's change of user, until it has made the shared
+    // memory non-dumpable again. In between they protect that memory, because the kernel does not
+    // let a process trace one that has more capabilities.
     is_plain && spec.namespaces.pid == Namespace::New && set_keep_capabilities(true).is_ok()
 }
 
@@ -135,10 +142,11 @@ pub(super) fn start_sharing_memory(
     // Leak the stack: freeing its few used pages would make the kernel interrupt other CPUs.
     let stack = vec![0; bytes].leak();
     let flags = CloneFlags::CLONE_VM | CloneFlags::CLONE_VFORK;
-    // SAFETY: this process has a single thread, which waits, so only one of the two uses the memory
-    // at a time. The starter only reads what was there before, has its own table of files, and
-    // recurses nowhere. It leaves allocations behind, and the environment locked for reading and
-    // replaced by the program's. This process neither reads nor changes its environment.
+    // SAFETY: this process has a single thread, which is suspended while the starter runs, so only
+    // one of the two uses the memory at a time. The starter only reads existing data, has its own
+    // file descriptor table, and does not recurse. It leaks some allocations, and it leaves the
+    // environment read-locked and replaced by the program's. That is harmless, because this process
+    // neither reads nor changes its environment afterwards.
     #[allow(unsafe_code)]
     let started = unsafe { clone(start, stack, flags, Some(Signal::SIGCHLD as i32)) };
     let pid = started.cannot("start a helper process")?;
@@ -156,16 +164,16 @@ fn enter_directory(spec: &ContainerSpec) -> Result<(), String> {
     if spec.root.is_none() && spec.join.is_none() && !has_cover {
         return directory.map_or(Ok(()), set_current_dir).cannot(what);
     }
-    // This process came from a directory of the host. It would still be there, and relative paths
-    // and links to `/proc/self/cwd` would lead out of the container.
+    // This process still has a host directory as its working directory. Leave it, or relative paths
+    // and symlinks to `/proc/self/cwd` would lead out of the container.
     set_current_dir("/").cannot("enter the container's root directory")?;
     let Some(directory) = directory else {
         return Ok(());
     };
     // Links in /proc can lead to the open files of other processes, so they are not followed.
     let mut resolve = ResolveFlags::empty();
-    // This process is still root, so a task's link could lead it into a directory closed to the
-    // task.
+    // Do not follow symlinks if host directories are hidden. This process is still root, so a
+    // task's symlink could lead it into a directory that the task itself may not enter.
     resolve.set(ResolveFlags::NO_SYMLINKS, has_cover);
     let found = Tree::of_host()?.open_with(directory, OFlags::PATH | OFlags::DIRECTORY, resolve);
     found.and_then(fchdir).cannot(what)
@@ -184,7 +192,8 @@ fn wait(stage: &Stage) -> Result<(Order, Option<OwnedFd>), String> {
     Ok((order, files.into_iter().next()))
 }
 
-/// The process that makes the container has exited. If it could not be made, it has reported why.
+/// The error for when the parent process, which sets up the container, has exited. If the setup
+/// failed, the parent has already reported why.
 fn parent_is_gone(_: Error) -> String {
     String::new()
 }
@@ -225,6 +234,7 @@ fn describe(error: &Error, spec: &ContainerSpec) -> String {
         ErrorKind::NotFound if path.contains('/') => " (or the interpreter that it names)",
         _ => "",
     };
-    // The recorder redacts the word after "cannot run".
+    // Keep this wording: the recorder redacts the word after "cannot run", which is the program's
+    // path.
     format!("cannot run {path}{hint}: {error}")
 }

@@ -54,8 +54,8 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
     Ok(status)
 }
 
-/// Makes this process the first one of a container. After this call it does not depend on the
-/// agent.
+/// Turns this process into the container's supervisor: claims the PID file, and enters the cgroups.
+/// From then on, the process keeps running even if the agent exits.
 fn enter(stage: &Stage) -> Result<(), String> {
     let spec = stage.spec;
     let claim = spec.pid_file.as_ref().map(PidFile::claim).transpose()?;
@@ -67,10 +67,12 @@ fn enter(stage: &Stage) -> Result<(), String> {
             "the agent that started this container is gone",
         ));
     }
-    // The agent's own files are private. The container's are readable.
+    // Replace the agent's restrictive umask, so that the container's files are readable by other
+    // users.
     umask(Mode::from_raw_mode(0o022));
     for group in &spec.cgroups {
-        // `fs::write` would also ask the kernel to create and to truncate the file.
+        // Avoid `fs::write`, which would needlessly ask the kernel to create and truncate the
+        // control file.
         let file = File::options().write(true).open(group);
         let entered = file.and_then(|mut file| file.write_all(b"0"));
         entered.cannot(format_args!("enter the group of {}", group.display()))?;

@@ -22,7 +22,7 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf, absolute};
 use std::thread;
 
-/// The file systems that cannot hold the layers of an overlay, by the kernel's numbers.
+/// The magic numbers and names of the file systems that cannot hold the layers of an overlay.
 const UNFIT: [(u32, &str); 4] = [
     (0x794c_7630, "overlayfs"),
     (0x6969, "NFS"),
@@ -30,20 +30,21 @@ const UNFIT: [(u32, &str); 4] = [
     (0xfe53_4d42, "SMB"),
 ];
 
-/// Where the files of images are. What works depends on their file systems. The directories need
-/// not exist yet.
+/// The directories for the files of images. The supported features depend on their file systems.
+/// The directories need not exist yet.
 #[derive(Clone, Debug, Default)]
 pub struct ImagePlaces {
     /// The directory with the layers.
     pub layers: PathBuf,
-    /// The directory with what containers write.
+    /// The directory with the writable layers of containers.
     pub written: PathBuf,
 }
 
 /// An isolation feature that a host may or may not support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
-    /// Switching users. Containers of an ordinary user are plain processes.
+    /// Running a program as another user. Without this feature, as when the agent is unprivileged,
+    /// containers are plain processes.
     Users,
     /// Mount namespaces, required for volumes.
     Mounts,
@@ -57,7 +58,7 @@ pub enum Part {
     Networks,
     /// overlayfs, required for images.
     Overlay,
-    /// Images in which root is an ordinary user of the host.
+    /// ID mapping, which makes root in an image an unprivileged user on the host.
     IdMaps,
     /// Filters for system calls.
     Seccomp,
@@ -98,7 +99,8 @@ impl Support {
 /// a few milliseconds.
 #[must_use]
 pub fn host_support(places: ImagePlaces, ids: IdMap) -> Support {
-    // Namespaces belong to a thread. They disappear with it.
+    // Probe on a separate thread. The namespaces that it creates belong to that thread, and
+    // disappear when it exits.
     let tried = thread::Builder::new()
         .spawn(move || try_all(&places, ids))
         .map(thread::JoinHandle::join);
@@ -110,15 +112,16 @@ pub fn host_support(places: ImagePlaces, ids: IdMap) -> Support {
 }
 
 fn try_all(places: &ImagePlaces, ids: IdMap) -> BTreeMap<Part, String> {
-    // The pid namespace comes last: a thread that has left its own cannot start others.
+    // Try the PID namespace last: a thread that has unshared its PID namespace cannot start other
+    // threads.
     let namespaces = [
         (Part::Ipc, CloneFlags::CLONE_NEWIPC),
         (Part::HostNames, CloneFlags::CLONE_NEWUTS),
         (Part::Networks, CloneFlags::CLONE_NEWNET),
         (Part::Pids, CloneFlags::CLONE_NEWPID),
     ];
-    // This comes first: the kernel refuses it once something is mounted on top of the root
-    // directory.
+    // Probe user namespaces first: the kernel refuses to create one once something is mounted on
+    // top of the root directory.
     let namespace = can_make_user_namespace(ids);
     let mounts = explain(unshare(CloneFlags::CLONE_NEWNS));
     let overlay = mounts.clone().and_then(|()| can_mount_images(places));
@@ -172,14 +175,15 @@ pub fn nearest_directory(directory: &Path) -> PathBuf {
     found.unwrap_or(Path::new("/")).to_owned()
 }
 
-/// The calling thread must have its own mount namespace.
+/// Checks that this host can mount images. The calling thread must have its own mount namespace.
 fn can_mount_images(places: &ImagePlaces) -> Result<(), String> {
     // The mounts below must not appear on the host.
     let flags = MountPropagationFlags::PRIVATE | MountPropagationFlags::REC;
     mount_change("/", flags).cannot("separate mounts from the host's")?;
     let overlay = fsopen("overlay", FsOpenFlags::FSOPEN_CLOEXEC);
     overlay.cannot("use overlayfs, the kernel module may be missing")?;
-    // Where the call is allowed, it fails because of the empty paths.
+    // Probe `pivot_root` with empty paths. The call always fails, but with a different error if it
+    // is permitted.
     if matches!(pivot_root("", ""), Err(Errno::PERM | Errno::NOSYS)) {
         return Err(String::from(
             "pivot_root is refused: in a container, switch its Seccomp filter off",
@@ -216,7 +220,7 @@ fn can_make_user_namespace(ids: IdMap) -> Result<OwnedFd, String> {
     user_namespace(ids).cannot("create a user namespace")
 }
 
-/// Call this after [`can_mount_images`].
+/// Checks that overlayfs can mount ID-mapped layers. Call this after [`can_mount_images`].
 fn can_map_ids(places: &ImagePlaces, namespace: &OwnedFd) -> Result<(), String> {
     let layers = nearest_directory(&places.layers);
     try_layer(&layers, Some(namespace)).map_err(|_| {
@@ -228,7 +232,8 @@ fn can_map_ids(places: &ImagePlaces, namespace: &OwnedFd) -> Result<(), String> 
     })
 }
 
-/// A new user namespace with these ids. Only a process with a single thread can make one.
+/// Creates a user namespace with this id map. Only a single-threaded process can create one, so a
+/// forked child does it.
 fn user_namespace(IdMap { first, count }: IdMap) -> io::Result<OwnedFd> {
     let (mut ours, mut theirs) = UnixStream::pair()?;
     // SAFETY: the child only makes system calls. It takes no lock and allocates nothing.
@@ -286,7 +291,8 @@ mod tests {
             support.of(Part::IdMaps)
         };
         assert_eq!(of(directory.path()), Ok(()));
-        // The kernel refuses for this file system what older ones refuse for all.
+        // `devpts` does not support ID mapping, so it produces the error that older kernels give
+        // for every file system.
         let why = of(Path::new("/dev/pts")).unwrap_err().to_string();
         assert!(why.contains("Linux 5.19"), "{why}");
     }

@@ -45,16 +45,17 @@ impl Terminal {
 }
 
 fn open_master(tree: &Tree) -> Result<OwnedFd, String> {
-    /// How the kernel marks the file system of terminals.
+    /// The magic number of the `devpts` file system.
     const DEVPTS: u64 = 0x1cd1;
     let flags = OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC;
     let master = match tree.open("dev/pts/ptmx", flags) {
-        // On most hosts only root may use this file. Containers of an agent that is not root use
-        // the host's terminals.
+        // On most hosts only root may open `/dev/pts/ptmx`. Containers of an agent that is not root
+        // use the host's terminals, through `/dev/ptmx`.
         Err(Errno::ACCESS) => return tree.open("dev/ptmx", flags).cannot("open a terminal"),
         master => master.cannot("open a terminal")?,
     };
-    // A running container may have put something else in its place.
+    // Verify the file system, because a running container may have replaced `ptmx` with another
+    // file.
     let kind = fstatfs(&master).cannot("open a terminal")?.f_type;
     match u64::try_from(kind) {
         Ok(DEVPTS) => Ok(master),

@@ -16,7 +16,7 @@ pub(super) struct Account {
 }
 
 impl Account {
-    /// The host's ids of the user and its group.
+    /// The user's uid and gid, translated to host ids.
     pub(super) fn on_host(&self, map: Option<IdMap>) -> Result<(u32, u32), String> {
         let Ids { uid, gid, .. } = self.ids;
         match map {
@@ -32,7 +32,8 @@ impl Account {
 /// Finds the program's user; `None` if it keeps the agent's. `tree` is its root file system.
 pub(super) fn find(spec: &ContainerSpec, tree: &Tree) -> Result<Option<Account>, String> {
     Ok(match &spec.user {
-        // The agent's user does not exist in a container with other ids.
+        // The agent's user does not exist in a container with an id map, so use the container's
+        // root.
         User::Unchanged => spec.id_map.map(|_| Account::default()),
         User::Ids(ids) => Some(Account {
             ids: ids.clone(),
@@ -46,8 +47,9 @@ pub(super) fn find(spec: &ContainerSpec, tree: &Tree) -> Result<Option<Account>,
     })
 }
 
-/// Looks up `user`, `user:group` or nothing (for root). Both parts may be names or numbers, and
-/// numbers need not be listed.
+/// Looks up `text`, which is `user`, `user:group`, or empty for root. `users` and `groups` are the
+/// contents of `/etc/passwd` and `/etc/group`. User and group may be names or numbers, and a number
+/// need not appear in those files.
 fn look_up(text: &str, users: &str, groups: &str) -> Result<Account, String> {
     let (user, group) = text.split_once(':').unwrap_or((text, ""));
     let user = if user.is_empty() { "0" } else { user };

@@ -1,4 +1,4 @@
-//! What the plugins gave a container: interfaces, addresses, name servers.
+//! The interfaces, addresses and name servers that CNI plugins assigned to a container.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -55,8 +55,8 @@ impl Interface {
     }
 }
 
-/// The addresses of the container. Before version 0.3 of the interface, there was at most one of
-/// each kind.
+/// The container's addresses in a plugin's result. Before CNI version 0.3, a result had at most one
+/// IPv4 and one IPv6 address.
 pub(super) fn addresses(result: &Value) -> Vec<IpAddr> {
     let list = result.get("ips").and_then(Value::as_array);
     let new = list
@@ -70,8 +70,8 @@ pub(super) fn addresses(result: &Value) -> Vec<IpAddr> {
     texts.filter_map(without_prefix).collect()
 }
 
-/// Whether the address belongs to an interface in the container. Plugins also list those on the
-/// host.
+/// Whether the address belongs to an interface in the container. Plugins also list the addresses of
+/// interfaces on the host.
 fn is_inside(result: &Value, ip: &Value) -> bool {
     let index = ip.get("interface").and_then(Value::as_u64);
     let interfaces = result.get("interfaces").and_then(Value::as_array);

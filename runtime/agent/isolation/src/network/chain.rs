@@ -8,10 +8,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::net::IpAddr;
 
-/// The capability of plugins that map ports.
+/// The CNI capability that a plugin declares if it supports port mappings.
 const PORT_MAPPINGS: &str = "portMappings";
 
-/// Plugins of the CNI project that create interfaces, and ignore Mesos' arguments.
+/// The standard CNI plugins that only create interfaces. They ignore the port mappings in Mesos'
+/// arguments.
 const WITHOUT_PORTS: [&str; 8] = [
     "bridge",
     "ptp",
@@ -30,15 +31,16 @@ pub struct Joined {
     pub request: Join,
     /// The name of the interface in the container.
     pub interface: String,
-    /// The latest answer of a plugin. `None` if the agent died before the first one came.
+    /// The result of the last plugin that ran. `None` if the agent died before the first plugin
+    /// returned.
     pub result: Option<Value>,
 }
 
 impl Joined {
-    /// Checks what can be checked before anything is done.
+    /// Validates the request, before any plugin runs.
     ///
     /// # Errors
-    /// When a plugin is not installed, or port mappings would have no effect.
+    /// If a plugin is not installed, or port mappings would have no effect.
     pub(crate) fn verify(&self, plugins: &Plugins) -> Result<(), String> {
         for plugin in &self.config.plugins {
             let kind = plugin.get("type").and_then(Value::as_str);
@@ -53,8 +55,9 @@ impl Joined {
         self.check_ports()
     }
 
-    /// Chooses the newest of the file's versions that all its plugins support. If there is none,
-    /// the plugin that refuses the container explains why.
+    /// Chooses the newest CNI version that the configuration file lists and all its plugins
+    /// support. If there is none, a plugin later refuses to attach the container, and its error
+    /// explains why.
     pub fn choose_version(&mut self, plugins: &Plugins) {
         let mut left = std::mem::take(&mut self.config.offered);
         if left.len() < 2 {
@@ -79,7 +82,7 @@ impl Joined {
         }
     }
 
-    /// The container's addresses to which ports of the host lead.
+    /// The container's addresses to which host ports are forwarded.
     pub fn published(&self) -> Vec<IpAddr> {
         if self.request.port_mappings.is_empty() {
             return Vec::new();
@@ -88,11 +91,11 @@ impl Joined {
     }
 
     /// Attaches the container. `store` is called whenever the result has changed, before the next
-    /// plugin runs: plugins such as `firewall` can only undo their part if they get it again.
+    /// plugin runs, because plugins such as `firewall` need that result to undo their changes.
     ///
     /// # Errors
-    /// When a plugin fails. The caller must then call [`Joined::delete`], because earlier plugins
-    /// have done their part.
+    /// If a plugin fails. The caller must then call [`Joined::delete`], to undo the changes of the
+    /// earlier plugins.
     pub(crate) fn add(
         &mut self,
         plugins: &Plugins,
@@ -110,10 +113,11 @@ impl Joined {
         Ok(())
     }
 
-    /// Detaches the container: all plugins undo their part, the last one first. May be repeated.
+    /// Detaches the container: the plugins undo their changes in reverse order. The call is
+    /// idempotent.
     ///
     /// # Errors
-    /// When plugins fail. The others are called nevertheless.
+    /// If any plugin fails. The remaining plugins are still called.
     pub(crate) fn delete(&self, plugins: &Plugins, target: &Target) -> Result<(), String> {
         let result = if self.has_version(0, 4) {
             self.result.as_ref()
@@ -132,10 +136,10 @@ impl Joined {
         }
     }
 
-    /// Lets the plugins check that the container is still attached as it was.
+    /// Has the plugins check that the container's attachment is unchanged.
     ///
     /// # Errors
-    /// When it is not.
+    /// If a plugin reports a change.
     pub(crate) fn check(&self, plugins: &Plugins, target: &Target) -> Result<(), String> {
         if self.config.is_check_disabled || !self.has_version(0, 4) {
             return Ok(());
@@ -150,8 +154,9 @@ impl Joined {
         Ok(())
     }
 
-    /// The `portmap` plugin 1.1 also checks for IPv6 rules of containers that have no IPv6 address.
-    /// If it fails there, it has already found the other rules.
+    /// Whether a failed check can be ignored. Version 1.1 of the `portmap` plugin looks for IPv6
+    /// rules even if the container has no IPv6 address. It does so last, so this error means that
+    /// the IPv4 rules were found.
     fn is_false_alarm(&self, error: &str) -> bool {
         let result = self.result.as_ref().map(addresses).unwrap_or_default();
         error.contains("could not check ipv6 dnat") && result.iter().all(IpAddr::is_ipv4)
@@ -165,7 +170,8 @@ impl Joined {
             config.insert(String::from("cniVersion"), Value::from(version.clone()));
         }
         if self.has_version(1, 0) {
-            // From this CNI version on, the field is meant only for the plugin's caller.
+            // From CNI 1.0 on, `capabilities` is read only by the runtime, and is not passed to the
+            // plugin.
             config.remove("capabilities");
         }
         if maps_ports(plugin) && !self.request.port_mappings.is_empty() {
@@ -200,7 +206,7 @@ impl Joined {
         ))
     }
 
-    /// Whether the plugins' interface has at least this version.
+    /// Whether the network's CNI version is at least `major.minor`.
     fn has_version(&self, major: u32, minor: u32) -> bool {
         let version = self.config.version.as_deref().unwrap_or("0.1.0");
         let mut parts = version.split('.').map(|part| part.parse().unwrap_or(0));

@@ -6,15 +6,17 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The version of a list of plugins that names none: the oldest that supports lists.
+/// The CNI version for a plugin list that specifies none. It is the oldest version that supports
+/// lists.
 const VERSION_OF_LISTS: &str = "0.3.1";
 
-/// The versions of the plugins' interface that a file can offer, the newest first.
+/// The CNI versions that a configuration file can list, newest first.
 const VERSIONS: [&str; 7] = [
     "1.1.0", "1.0.0", "0.4.0", "0.3.1", "0.3.0", "0.2.0", "0.1.0",
 ];
 
-/// Where Mesos passes the request of a container. A configuration file may not set it.
+/// The key under which Mesos passes a container's network request to plugins. A configuration file
+/// may not set it.
 pub const MESOS: &str = "org.apache.mesos";
 
 /// Larger files are rejected as configurations.
@@ -35,12 +37,13 @@ const BRIDGE: &str = r#"{ "cniVersion": "0.4.0", "name": "bridge", "plugins": [
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct NetworkConfig {
     pub name: String,
-    /// The version of the plugins' interface. `None` if the file names none.
+    /// The CNI version. `None` if the file specifies none.
     pub version: Option<String>,
-    /// The versions to choose from, the newest first. Only the choice is stored.
+    /// The CNI versions that the file lists, newest first. This list is not stored in the
+    /// container's record, only the chosen version.
     #[serde(skip)]
     pub offered: Vec<&'static str>,
-    /// Whether the plugins cannot check a container.
+    /// Whether the file sets `disableCheck`, so that the plugins' `CHECK` command must not be run.
     pub is_check_disabled: bool,
     /// The plugins' configurations, each with at least a `type`.
     pub plugins: Vec<Map<String, Value>>,
@@ -55,7 +58,8 @@ pub struct Configurations {
 }
 
 impl Configurations {
-    /// The networks of a directory, and the one that always exists.
+    /// Reads the networks that a directory defines, and adds the built-in `bridge` network unless a
+    /// file overrides it.
     pub fn read(directory: &Path) -> Configurations {
         let mut found = Configurations::of_files(directory);
         let bridge = parse(BRIDGE, Path::new("the agent")).expect("the constant is valid");
@@ -106,7 +110,8 @@ impl Configurations {
     }
 }
 
-/// Mesos accepts any name. Exclude hidden files and the copies that editors make.
+/// Whether to read this file as a configuration. Like Mesos, accepts any file name, but excludes
+/// hidden files and editor backups.
 fn is_configuration(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     path.is_file() && !name.starts_with('.') && !name.ends_with('~')
@@ -139,7 +144,7 @@ fn parse(text: &str, file: &Path) -> Result<NetworkConfig, String> {
     };
     let offered = offered(fields.remove("cniVersions"), version.as_deref())?;
     let version = version.or_else(|| offered.first().map(ToString::to_string));
-    // CNI version 0.4 defines this field as a string.
+    // Accept both a boolean and a string, because CNI 0.4 defines this field as a string.
     let is_check_disabled = fields
         .get("disableCheck")
         .is_some_and(|value| value == true || value == "true");
@@ -168,7 +173,8 @@ fn parse(text: &str, file: &Path) -> Result<NetworkConfig, String> {
     })
 }
 
-/// The known versions in `cniVersions` and `cniVersion`. Empty if there is no such list.
+/// The supported versions among `cniVersions` (`list`) and `cniVersion` (`single`). Empty if the
+/// file has no `cniVersions`.
 fn offered(list: Option<Value>, single: Option<&str>) -> Result<Vec<&'static str>, String> {
     let Some(list) = list else {
         return Ok(Vec::new());

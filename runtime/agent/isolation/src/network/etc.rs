@@ -29,11 +29,12 @@ pub struct EtcFiles {
 }
 
 impl Attached {
-    /// The files for a container with this host name. Its name servers are those of its networks,
-    /// otherwise the `default` for the network of that name, otherwise the host's.
+    /// The `/etc` files for a container with this hostname. The name servers come from the
+    /// container's networks if they have any, otherwise from `default`, which is called with a
+    /// network's name, and otherwise from the host.
     ///
     /// # Errors
-    /// When the host name is invalid.
+    /// If the hostname is invalid.
     pub fn etc_files(
         &self,
         hostname: &str,
@@ -67,13 +68,14 @@ impl EtcFiles {
 
 fn hosts(interfaces: &[Interface], hostname: &str) -> String {
     let own = interfaces.iter().flat_map(|interface| &interface.addresses);
-    // As in Mesos, the name stands for one address only.
+    // As in Mesos, the hostname resolves only to the container's first address.
     let own = own.take(1).map(|address| format!("{address} {hostname}\n"));
     let local = String::from("127.0.0.1 localhost\n::1 localhost\n");
     [local].into_iter().chain(own).collect()
 }
 
-/// `None` if neither the networks nor the default name a server.
+/// The contents of `/etc/resolv.conf`. `None` if neither the networks nor `default` provide a name
+/// server.
 fn resolv_conf(interfaces: &[Interface], default: impl Fn(&str) -> Dns) -> Option<String> {
     let mut merged = Dns::default();
     for interface in interfaces {
@@ -102,7 +104,7 @@ fn resolv_conf(interfaces: &[Interface], default: impl Fn(&str) -> Dns) -> Optio
     Some(lines.join("\n") + "\n")
 }
 
-/// Adds what is not in the list yet.
+/// Appends the entries of `more` that are not in `list` yet.
 fn add(list: &mut Vec<String>, more: &[String]) {
     for item in more {
         if !list.contains(item) {
@@ -111,7 +113,7 @@ fn add(list: &mut Vec<String>, more: &[String]) {
     }
 }
 
-/// The name servers that containers on a network get from the host, unless they have IPv6.
+/// The host's name servers that a container can reach if it has its own network without IPv6.
 #[must_use]
 pub fn host_name_servers() -> Vec<String> {
     let text = of_host(false);
@@ -121,7 +123,7 @@ pub fn host_name_servers() -> Vec<String> {
         .collect()
 }
 
-/// The host's settings, without name servers that only the host can reach.
+/// The host's `resolv.conf`, without the name servers that only the host can reach.
 fn of_host(has_ipv6: bool) -> String {
     let read = RESOLVERS
         .iter()
@@ -140,7 +142,8 @@ fn server_in(line: &str) -> Option<&str> {
 fn without_local(text: &str, has_ipv6: bool) -> String {
     let is_reachable = |server: &str| match server.parse().map(|ip: IpAddr| ip.to_canonical()) {
         Ok(ip) => !ip.is_loopback() && !ip.is_unspecified() && (has_ipv6 || ip.is_ipv4()),
-        // For example `fe80::1%eth0`, which refers to an interface of the host.
+        // Drop addresses that do not parse, such as `fe80::1%eth0`, which refers to an interface of
+        // the host.
         Err(_) => false,
     };
     let kept = text

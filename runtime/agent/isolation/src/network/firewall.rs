@@ -1,6 +1,6 @@
-//! The firewall rules that plugins do not add, or do not remove.
+//! Adds the firewall rules that CNI plugins omit, and removes the rules that they leave behind.
 //!
-//! The plugins write the container's id into the comments of their rules, and so does the agent.
+//! Both the plugins and the agent put the container's id in the comment of each rule.
 
 use super::plugin::search_path;
 use super::program::{Children, Output, run};
@@ -13,10 +13,11 @@ use std::time::Duration;
 /// The timeout for iptables commands. Other programs may hold the xtables lock for a while.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The chains that all containers share.
+/// The name prefix of the iptables chains that all containers share.
 const SHARED: &str = "CNI-HOSTPORT-";
 
-/// The chain of the plugin `firewall`. It begins with the operator's own rules, in `CNI-ADMIN`.
+/// The iptables chain of the `firewall` plugin. It first jumps to `CNI-ADMIN`, which holds the
+/// operator's own rules.
 const OF_PLUGIN: &str = "CNI-FORWARD";
 
 fn call(
@@ -40,10 +41,10 @@ fn restore(children: &dyn Children, family: &str, script: &str) -> Result<Output
 }
 
 /// Lets other hosts reach the mapped ports of a container with this address. Docker and ufw drop
-/// forwarded packets by default, and the plugin `firewall` admits no new connections.
+/// forwarded packets by default, and the `firewall` plugin does not allow new incoming connections.
 ///
 /// # Errors
-/// When the host drops such packets, and the rules cannot be added.
+/// If the host drops forwarded packets, and the rules cannot be added.
 pub(crate) fn admit(
     children: &dyn Children,
     container: &str,
@@ -54,11 +55,12 @@ pub(crate) fn admit(
     } else {
         "ip6tables"
     };
-    // A host without this program has no such policy.
+    // A host without iptables has no policy that drops forwarded packets.
     let Ok(forward) = call(children, family, &["--wait", "-S", "FORWARD"], "") else {
         return Ok(());
     };
-    // The rules are also added if nothing is dropped yet: Docker may start later.
+    // Add the rules even if the host does not drop forwarded packets yet, because Docker may start
+    // later and change that.
     let chain = match forward.stdout.contains(&format!("-j {OF_PLUGIN}\n")) {
         true => OF_PLUGIN,
         false => "FORWARD",
@@ -86,18 +88,18 @@ pub(crate) fn admit(
     }
 }
 
-/// Removes the container's rules from a table: `nat` has those of plugins, `filter` those of
-/// [`admit`].
+/// Removes the container's rules from an iptables table. The plugins' rules are in `nat`, and the
+/// rules of [`admit`] are in `filter`.
 ///
 /// # Errors
-/// When there are some, and they cannot be removed.
+/// If the container has rules that cannot be removed.
 pub(crate) fn remove_rules(
     children: &dyn Children,
     table: &str,
     container: &str,
 ) -> Result<(), String> {
     for family in ["iptables", "ip6tables"] {
-        // A host without these programs has no such rules.
+        // A host without the iptables tools has no rules to remove.
         let Ok(rules) = call(children, &format!("{family}-save"), &["-t", table], "") else {
             continue;
         };
@@ -115,8 +117,8 @@ pub(crate) fn remove_rules(
     Ok(())
 }
 
-/// The commands that remove the container's rules, and the chains to which only they lead. `None`
-/// if there are no rules.
+/// The iptables commands that remove the container's rules, and the chains that only those rules
+/// jump to. `None` if the container has no rules.
 fn removal(rules: &str, table: &str, container: &str) -> Option<String> {
     let comment = format!("id: \\\"{container}\\\"");
     let mut script = format!("*{table}\n");

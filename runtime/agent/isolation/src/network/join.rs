@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 pub struct Join {
     /// The `name` in the network's configuration file.
     pub name: String,
-    /// Ports of the host that lead to the container.
+    /// The host ports to forward to the container.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub port_mappings: Vec<PortMapping>,
     /// Labels to pass to the plugins.
@@ -16,7 +16,7 @@ pub struct Join {
     pub labels: Vec<Label>,
 }
 
-/// A port of the host that leads to the container.
+/// A host port that is forwarded to the container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PortMapping {
     /// The port on the host.

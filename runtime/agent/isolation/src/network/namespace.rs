@@ -12,7 +12,8 @@ use std::thread;
 /// The magic number of nsfs, the file system of namespace files.
 const NAMESPACE_FS: u64 = 0x6e73_6673;
 
-/// Several namespaces can be mounted on the same file, if an agent died at the wrong moment.
+/// The maximum number of mounts to remove from a namespace file. Several can be stacked on it if an
+/// agent died at the wrong moment.
 const LAYERS_MAX: usize = 8;
 
 /// Creates a namespace with only a loopback interface, and bind-mounts it at `path`.
@@ -57,7 +58,7 @@ pub fn remove(path: &Path) -> io::Result<()> {
         }
         unmount(path, UnmountFlags::DETACH)?;
     }
-    // This also removes the copies that other mount namespaces have of the file.
+    // Deleting the file also detaches the copies of this mount in other mount namespaces.
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),

@@ -109,12 +109,13 @@ impl Networks {
         &self.settings
     }
 
-    /// Creates a network namespace for a container and attaches it to these networks, as `eth0`,
-    /// `eth1` and so on. Without any network it has only a loopback interface. Waits while a
-    /// previous container of the same name is being detached.
+    /// Creates a network namespace for a container, and attaches it to the requested networks as
+    /// `eth0`, `eth1` and so on. With no networks, the namespace has only a loopback interface.
+    /// Waits while a previous container with the same name is being detached.
     ///
     /// # Errors
-    /// When a network does not exist or one of its plugins fails. Nothing is left then.
+    /// If a network does not exist, or one of its plugins fails. Nothing is left behind in that
+    /// case.
     pub fn attach(&self, container: &str, requests: &[Join]) -> Result<Attached, Error> {
         let directory = self.directory(container)?;
         let joined = self.plan(requests)?;
@@ -203,11 +204,11 @@ impl Networks {
         Ok(attached(namespace, &record))
     }
 
-    /// The networks of a container that an earlier agent attached; `None` if it had none, if it is
-    /// being detached, or if the host has booted since.
+    /// The networks of a container that a previous agent attached. `None` if the container had no
+    /// networks, is being detached, or was attached before the host's last reboot.
     ///
     /// # Errors
-    /// When its record is invalid.
+    /// If the container's record is invalid.
     pub fn recover(&self, container: &str) -> Result<Option<Attached>, Error> {
         let directory = self.directory(container)?;
         let namespace = directory.join(NAMESPACE);
@@ -261,7 +262,8 @@ impl Networks {
         if was_interrupted {
             orphans::wait(container, self.settings.plugin_timeout);
         }
-        // A full disk must not keep a container attached.
+        // Ignore a failure to write the marker: a full disk must not prevent detaching the
+        // container.
         let _ = fs::write(directory.join(DETACHING), "");
         let namespace = directory.join(NAMESPACE);
         let has_namespace = namespace::exists(&namespace);
@@ -305,9 +307,10 @@ impl Networks {
         }
     }
 
-    /// The attached containers for which `is_over` is true. An agent calls this after it has
-    /// recovered its containers, and before it starts others. It may call [`Detaching::finish`]
-    /// later: until then, no container of the same name can be attached.
+    /// Marks the attached containers for which `is_over` is true as being detached, and returns
+    /// them. An agent calls this after it has recovered its containers, and before it starts new
+    /// ones. It may call [`Detaching::finish`] later. Until it does, no container with the same
+    /// name can be attached.
     #[must_use]
     pub fn leftovers(&self, is_over: impl Fn(&str) -> bool) -> Vec<Detaching> {
         let entries = fs::read_dir(&self.settings.state_dir);
@@ -316,7 +319,8 @@ impl Networks {
             .flatten()
             .flatten()
             .filter_map(|entry| entry.file_name().into_string().ok());
-        // Do not wait for another thread that detaches a container.
+        // Skip containers that another thread is already detaching, instead of waiting for that
+        // thread.
         let over = names.filter(|name| is_over(name) && !self.is_detaching(name));
         over.map(|name| Detaching::begin(self, &name)).collect()
     }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-/// Where plugins find `iptables`, in addition to the agent's own path.
+/// The directories that are added to the agent's `PATH` for plugins, so that they find `iptables`.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// The longest part of a plugin's output in an error message.

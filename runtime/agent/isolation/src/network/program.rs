@@ -51,7 +51,7 @@ impl Children for OwnChildren {
                 let signal = status.signal().map(|signal| 128 + signal);
                 status.code().or(signal)
             });
-            // The caller may have given up.
+            // Sending fails if the caller has stopped waiting for the child.
             let _ = end.send(status.unwrap_or(-1));
         })?;
         Ok(Running { pid, exited })
@@ -105,7 +105,7 @@ pub(crate) fn run(
         Err(reason) => {
             let group = i32::try_from(running.pid).ok().and_then(Pid::from_raw);
             if let Some(group) = group {
-                // The programs may have exited in the meantime.
+                // Ignore errors: the processes may already have exited.
                 let _ = kill_process_group(group, Signal::KILL);
             }
             Err(format!("{name} {reason} and was killed"))

@@ -50,7 +50,8 @@ impl Record {
 mod tests {
     use super::*;
 
-    /// The types in `spec` are not pinned: only processes of one binary exchange them.
+    /// Pins only the network record. The types in `spec` are never stored: they pass only between
+    /// processes of the same binary.
     #[test]
     fn the_schema_only_grows() {
         let mut tracer = tepui_schema::Tracer::json("a");

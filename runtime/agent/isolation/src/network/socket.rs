@@ -52,7 +52,8 @@ pub fn client_socket(from: SocketAddr, to: SocketAddr) -> io::Result<Option<Clie
 }
 
 fn question(from: SocketAddr, to: SocketAddr) -> Vec<u8> {
-    // A server that listens on IPv6 sees clients with IPv4 under mapped addresses.
+    // A server that listens on IPv6 sees IPv4 clients under IPv4-mapped addresses, so convert those
+    // back.
     let ips = [from, to].map(|address| address.ip().to_canonical());
     let mut message = Vec::new();
     message.extend(QUESTION_BYTES.to_ne_bytes());

@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use std::fs;
 use std::path::Path;
 
-/// The traffic of all interfaces of a container since its start, under the names of Mesos'
-/// `ResourceStatistics`. Names contain the units.
+/// The network traffic of all of a container's interfaces since it started. The field names are
+/// those of Mesos' `ResourceStatistics`, and include the units.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "Mesos' names, with units")]
 pub struct Traffic {

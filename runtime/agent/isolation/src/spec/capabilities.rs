@@ -32,12 +32,13 @@ const DOCKER: [&str; 14] = [
 ];
 
 impl Capabilities {
-    /// Exactly `effective`, for root too. `bounding` limits what the program may gain through files
-    /// with their own capabilities; `None` for no more than `effective`. Names are those of
-    /// `capabilities(7)`, with or without `CAP_`.
+    /// Gives the program exactly the `effective` capabilities, even if it runs as root. `bounding`
+    /// limits the capabilities that it may gain by executing files with file capabilities; with
+    /// `None`, the limit is `effective`. Names are those of `capabilities(7)`, with or without
+    /// `CAP_`.
     ///
     /// # Errors
-    /// When a name is unknown, or when `bounding` does not contain all of `effective`.
+    /// If a name is unknown, or `bounding` does not contain all of `effective`.
     pub fn named<'a>(
         effective: impl IntoIterator<Item = &'a str>,
         bounding: Option<&[&str]>,

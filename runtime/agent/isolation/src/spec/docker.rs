@@ -116,7 +116,8 @@ impl DockerProfile {
         rules.compile()
     }
 
-    /// As in Docker, 32-bit programs only run if the profile names their architecture.
+    /// The ABIs among `abis` that the profile allows. As in Docker, 32-bit programs run only if the
+    /// profile lists their architecture.
     fn allowed(&self, abis: &[Abi]) -> Vec<Abi> {
         let own = abis[0].name;
         let mapped = self
@@ -142,13 +143,15 @@ fn refuse_multiplexed(
     let Some((call, number)) = multiplexed(name) else {
         return Ok(());
     };
-    // The upper bits are a version.
+    // Compare only the low 16 bits of the first argument, which select the call. The upper bits
+    // hold a version number.
     let is_it = Condition::first(SeccompCmpOp::MaskedEq(0xffff), number);
     rules.add(call, scope, action, &[is_it])
 }
 
 impl Calls {
-    /// The programs that the rule is for; `None` if this host cannot run such programs.
+    /// The programs that this rule applies to, by their capabilities. `None` if the rule can never
+    /// apply on this host.
     fn scope(&self) -> Option<RuleScope> {
         let mut found = RuleScope::ANY;
         if let Some(scope) = &self.includes {
@@ -157,7 +160,8 @@ impl Calls {
                 .as_ref()
                 .is_none_or(|names| names.is_empty() || is_here(names))
                 && scope.min_kernel.as_deref().is_none_or(is_reached);
-            // No program has a capability that does not exist.
+            // A rule that requires an unknown capability can never apply, because no program has
+            // it.
             let names = scope.caps.iter().flatten().map(String::as_str);
             found.with = mask(names).ok()?;
             if !is_here {
@@ -198,8 +202,9 @@ impl Argument {
                 ));
             }
         };
-        // Most arguments have 32 bits. Docker's own profile forbids a family of sockets by allowing
-        // all greater numbers.
+        // Most arguments have 32 bits, so a program could evade some comparisons by setting the
+        // upper half. This affects "not equal", and also `socket`, because Docker's own profile
+        // forbids a socket family by allowing all greater numbers.
         let is_short =
             (comparison == SeccompCmpOp::Ne || call == "socket") && u32::try_from(value).is_ok();
         Ok(Condition {
@@ -318,7 +323,7 @@ impl Seccomp {
             if scopes.peek().is_none() {
                 rules.add(call, RuleScope::ANY, &SeccompAction::Allow, &[])?;
             }
-            // One of the capabilities is enough.
+            // Add one rule per capability, because any one of them allows the call.
             for scope in scopes {
                 rules.add(call, scope?, &SeccompAction::Allow, &[])?;
             }
@@ -342,15 +347,15 @@ fn with(capability: &str) -> Result<RuleScope, String> {
 fn add_conditional(rules: &mut Rules) -> Result<(), String> {
     /// All `clone` flags that create a namespace.
     const NAMESPACES: u64 = 0x7e02_0000;
-    /// Sockets for the kernel's crypto API. Bugs in it have allowed writes to the host's page
-    /// cache.
+    /// The socket family of the kernel's crypto API. Bugs in that API have allowed writes to the
+    /// host's page cache.
     const AF_ALG: u64 = 38;
     /// The newest family of sockets that Docker allows.
     const AF_MCTP: u64 = 45;
     /// Sockets between a virtual machine and its host.
     const AF_VSOCK: u64 = 40;
-    /// The allowed arguments of `personality`: Linux, 32-bit Linux, both with old version numbers,
-    /// and the query for the current value.
+    /// The allowed arguments of `personality`: `PER_LINUX`, `PER_LINUX32`, each of them combined
+    /// with `UNAME26`, and the value that queries the current personality.
     const PERSONALITIES: [u64; 5] = [0, 8, 0x2_0000, 0x2_0008, 0xffff_ffff];
     let allow = SeccompAction::Allow;
     let usual = [
@@ -368,8 +373,8 @@ fn add_conditional(rules: &mut Rules) -> Result<(), String> {
     rules.add("clone3", makes_namespaces, &allow, &[])?;
     let none = Condition::first(SeccompCmpOp::MaskedEq(NAMESPACES), 0);
     rules.add("clone", RuleScope::ANY, &allow, &[none])?;
-    // The flags of `clone3` are in memory, where a filter cannot read them. After this error, the C
-    // library uses `clone`.
+    // The flags of `clone3` are passed in memory, where a filter cannot read them. Return `ENOSYS`,
+    // so that the C library falls back to `clone`.
     rules.add("clone3", RuleScope::ANY, &NO_SUCH_CALL, &[])
 }
 

@@ -55,7 +55,7 @@ impl User {
 /// Maps the user and group IDs of a container to IDs on the host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdMap {
-    /// The host's id for root of the container. The ids above it follow in order.
+    /// The host id that the container's id 0 (root) maps to. Container id `n` maps to `first + n`.
     pub first: u32,
     /// How many ids the container has.
     pub count: u32,

@@ -33,10 +33,11 @@ const KINDS: [(&str, Resource); 16] = [
 ];
 
 impl Rlimit {
-    /// The limit that Mesos calls `name`. Both values unset: unlimited.
+    /// The limit that Mesos calls `name`. If neither `soft` nor `hard` is set, the resource is
+    /// unlimited.
     ///
     /// # Errors
-    /// When the name is unknown, when only one value is set, or when `soft` exceeds `hard`.
+    /// If the name is unknown, only one value is set, or `soft` exceeds `hard`.
     pub fn named(name: &str, soft: Option<u64>, hard: Option<u64>) -> Result<Rlimit, Error> {
         let kind = KINDS.iter().position(|(known, _)| *known == name);
         let kind = kind

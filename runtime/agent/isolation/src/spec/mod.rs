@@ -41,18 +41,20 @@ pub struct ContainerSpec {
     /// A running container whose namespaces and file system to join. The program, user, cgroups and
     /// restrictions still come from this spec, so copy the container's values here.
     pub join: Option<Process>,
-    /// Which namespaces the container has of its own.
+    /// The namespaces that the container uses.
     pub namespaces: Namespaces,
     /// The host name within the container. It needs [`Namespace::New`] for `uts`.
     pub hostname: Option<String>,
     /// The container's own root file system. `None` for the host's.
     pub root: Option<Root>,
-    /// What is mounted, in this order, after the system's own file systems.
+    /// The mounts, which are attached in this order, after the kernel's file systems such as
+    /// `/proc` and `/dev`.
     pub mounts: Vec<Mount>,
-    /// Host device files under `/dev` to add to the container. Requires `root`.
+    /// Host device files under `/dev` to add to the container. Requires the field `root` to be set.
     pub devices: Vec<PathBuf>,
-    /// The size of a private `/dev/shm`. By default it is 64 MiB with an own `root`, half of the
-    /// memory with an own `ipc` namespace, and otherwise the host's `/dev/shm` is used.
+    /// The size of a private `/dev/shm`. The default is 64 MiB if the container has its own `root`,
+    /// and half of the host's memory if it only has its own `ipc` namespace. With neither, the
+    /// container uses the host's `/dev/shm`.
     pub shm_bytes: Option<u64>,
     /// Maps the container's users to host IDs, so that root in the container is unprivileged on the
     /// host. Requires `root`, or a container to `join` that has the same map.
@@ -71,11 +73,12 @@ pub struct ContainerSpec {
     /// runs out, see [`Limits::oom_score_adj`](crate::cgroup::Limits::oom_score_adj). `None` keeps
     /// the agent's value.
     pub oom_score_adj: Option<i16>,
-    /// The number of the signal that the program receives in place of SIGTERM. It needs a `root`.
+    /// The number of the signal that the program receives in place of SIGTERM. Requires the field
+    /// `root` to be set.
     pub stop_signal: Option<i32>,
-    /// Makes the program process 1 of a pid namespace within the container's. It must then reap
-    /// orphans, and it only receives the signals that it handles. It needs a `root`, and
-    /// [`Namespace::New`] for `pid`.
+    /// Runs the program as process 1 of a second PID namespace, nested in the container's. The
+    /// program must then reap orphans, and receives only the signals that it handles. Requires the
+    /// field `root` to be set, and [`Namespace::New`] for `pid`.
     pub is_process_1: bool,
     /// Gives the program a terminal of this size instead of the files for its input and output.
     pub terminal: Option<TerminalSize>,

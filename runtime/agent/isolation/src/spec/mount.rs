@@ -14,12 +14,13 @@ pub enum Root {
         /// Whether the root file system is read-only. Mounts in it are not affected.
         read_only: bool,
     },
-    /// Layers of an image, with a private one for what the container writes. With an id map, the
-    /// files of the layers must belong to the ids within the container.
+    /// The layers of an image, with a private writable layer on top. With an id map, the layers'
+    /// files must be owned by the container's own ids, not by the mapped host ids.
     Overlay {
         /// Directories, the lowest layer first.
         layers: Vec<PathBuf>,
-        /// An empty directory for what the container writes. It becomes readable for the container.
+        /// An empty directory for the container's writable layer. Its owner and mode are changed so
+        /// that the container can read it.
         upper: PathBuf,
         /// Another empty directory, in the same file system as `upper`, for overlayfs itself.
         work: PathBuf,
@@ -56,12 +57,14 @@ pub enum Mount {
         /// What is in the file.
         text: String,
     },
-    /// A directory that hides the host's directory at the same path. Only root can write to it.
-    /// With such a mount, the path of the program's working directory must not contain symlinks.
+    /// An empty directory that hides the host's directory at the same path. Only root can write to
+    /// it. With such a mount, the path of the program's working directory must not contain
+    /// symlinks.
     Cover {
         /// The absolute path in the container.
         target: PathBuf,
-        /// Empty directories in it, relative to `target`, as mount points for what stays visible.
+        /// Empty directories to create in the cover, relative to `target`. They are the mount
+        /// points for host directories that must stay visible.
         #[serde(rename = "folders")]
         directories: Vec<PathBuf>,
     },
@@ -82,13 +85,13 @@ pub struct Bind {
     /// Whether to prevent the container from following symlinks in the mount. Has no effect before
     /// Linux 5.10, or if the mount is `read_only`.
     pub disables_links: bool,
-    /// Whether the container can only read it.
+    /// Whether the mount is read-only.
     pub read_only: bool,
     /// Whether to include the host's submounts.
     pub recursive: bool,
-    /// Whether the program's user becomes the owner of the directory and all that is in it. If the
-    /// user owns the directory already, its contents stay as they are. Otherwise a directory with
-    /// millions of files takes a minute or more.
+    /// Whether the program's user becomes the owner of the directory and all its contents, which
+    /// takes a minute or more for millions of files. If the user already owns the directory, its
+    /// contents are not changed.
     pub owned: bool,
 }
 

@@ -73,10 +73,11 @@ impl Scope {
     }
 }
 
-/// What happens at each system call.
+/// The rules of a filter before it is compiled: the action for each system call.
 pub(super) struct Rules {
     default: SeccompAction,
-    /// `None` if the capabilities are only known when a program starts.
+    /// The capabilities of the programs that the filter is for. `None` if they are known only when
+    /// each program starts.
     capabilities: Option<u64>,
     scopes: Vec<Scope>,
     tables: Vec<Table>,
@@ -86,7 +87,7 @@ pub(super) struct Rules {
 struct Table {
     abi: Abi,
     numbers: BTreeMap<&'static str, u32>,
-    /// The calls that have rules, by number. The first rule that matches counts.
+    /// The rules of each system call, by call number. The first matching rule applies.
     calls: BTreeMap<u32, Vec<Rule>>,
 }
 
@@ -262,7 +263,8 @@ impl Table {
     }
 }
 
-/// Compiles a search for the range that a call's number is in. There is at least one range.
+/// Compiles a binary search that finds the range containing the system call's number. `ranges` must
+/// not be empty.
 fn tree(ranges: &[(u32, Vec<Rule>)], default: &SeccompAction) -> BpfProgram {
     let (lower, upper) = ranges.split_at(ranges.len() / 2);
     let (border, rules) = &upper[0];
@@ -273,7 +275,8 @@ fn tree(ranges: &[(u32, Vec<Rule>)], default: &SeccompAction) -> BpfProgram {
     let split = instruction(JUMP_IF_AT_LEAST, *border);
     let mut program = match u8::try_from(lower.len()) {
         Ok(jt) => vec![sock_filter { jt, ..split }],
-        // The jump to the upper half is too long for a conditional one.
+        // The upper half is too far away for a conditional jump, whose offset has 8 bits, so add an
+        // unconditional jump.
         Err(_) => vec![
             sock_filter { jf: 1, ..split },
             instruction(JUMP, u32::try_from(lower.len()).unwrap_or(u32::MAX)),

@@ -9,7 +9,8 @@ use std::time::Duration;
 use tepui_isolation::launch::first_process;
 use tepui_isolation::spec::{ContainerSpec, PidFile, Process};
 
-/// The same program on the host and, if this is root, in namespaces.
+/// Specs that run `script` directly on the host and, if the test runs as root, also in new
+/// namespaces.
 fn both(script: &str) -> Vec<ContainerSpec> {
     let mut specs = vec![shell(script)];
     if is_root() {
@@ -87,7 +88,8 @@ fn the_program_ends_by_signals_and_its_status_is_stored() {
 fn a_supervisor_that_has_claimed_its_container_outlives_the_agent() {
     let directory = tempfile::tempdir().unwrap();
     let [pid_file, first, second] = ["pid", "1", "2"].map(|name| directory.path().join(name));
-    // The supervisor waits at each of these pipes as if it were a slow cgroup.
+    // Use named pipes as the cgroup files. The supervisor blocks on each of them, as if entering
+    // that cgroup were slow.
     for pipe in [&first, &second] {
         nix::unistd::mkfifo(pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
     }
@@ -95,7 +97,8 @@ fn a_supervisor_that_has_claimed_its_container_outlives_the_agent() {
     let mut spec = shell("exit 7");
     spec.cgroups = vec![first.clone(), second.clone()];
     spec.pid_file = Some(PidFile::new(pid_file.clone(), &serde_json::json!({})).unwrap());
-    // For the kernel, the parent of a process is the thread that started it.
+    // Simulate the agent with a thread. The kernel treats the thread that started a process as its
+    // parent.
     let agent = std::thread::spawn(move || {
         let supervisor = helper().launch(&spec, None).unwrap().command.spawn();
         fs::read(first).unwrap();

@@ -23,7 +23,8 @@ fn helper_processes_load_nothing_that_a_task_mounts() {
         mounts: vec![Mount::Bind(bind(directory.path(), "/etc"))],
         ..separate("true")
     });
-    // Only the program itself looks for the library.
+    // The loader complains about the missing library only once, for the program itself. So no
+    // helper process has tried to load it.
     let count = found.stderr.matches("/of/the/task.so").count();
     assert_eq!(count, 1, "{found:?}");
 }
@@ -46,7 +47,8 @@ fn programs_that_enter_a_container_are_loaded_on_the_host() {
         ..shell("true")
     };
     let found = run(&joined);
-    // Only the program itself looks for the library.
+    // The loader complains about the missing library only once, for the program itself. So no
+    // helper process has tried to load it.
     assert_eq!(
         found.stderr.matches("/of/the/task.so").count(),
         1,
@@ -106,7 +108,7 @@ fn a_working_directory_is_in_the_container() {
     assert_eq!(run(&spec).stdout, "/new\n");
     let (_image, spec) = image("/link");
     assert!(run(&spec).error.unwrap().contains("/link"));
-    // The same is true for programs that enter a container.
+    // The same must hold for a program that joins a running container.
     let (_image, mut spec) = image("/");
     spec.program.arguments[2] = String::from("echo up; exec sleep 1000");
     let mut container = start(&spec, None);
@@ -233,7 +235,8 @@ fn mounts_of_a_container_do_not_appear_on_the_host() {
     let count = mounts.matches(source).count();
     mount(&["umount", "-R", source]);
     assert_eq!(found.code, 0, "{found:?}");
-    // The directory was bound to itself, so its only line has the path twice.
+    // The directory was bind-mounted onto itself, so its one line in the mount table contains the
+    // path twice.
     assert_eq!(count, 2, "{mounts}");
 }
 
@@ -262,7 +265,8 @@ fn the_helper_is_protected_wherever_its_file_is() {
     if !is_root() {
         return;
     }
-    // The kernel does not accept this name as a layer.
+    // The kernel does not accept a path with a colon as an overlay layer, which forces the fallback
+    // to a sealed copy.
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("a:b");
     fs::create_dir(&path).unwrap();
@@ -277,7 +281,8 @@ fn the_helper_is_protected_wherever_its_file_is() {
     let file = open(file, OFlags::PATH | OFlags::CLOEXEC, Mode::empty()).unwrap();
     supervisor.kill().unwrap();
     supervisor.wait().unwrap();
-    // The kernel protects any executable from writes while it is running.
+    // Try the write only now that the helper has exited. The kernel refuses writes to any
+    // executable while it is running.
     let again = format!("/proc/self/fd/{}", file.as_raw_fd());
     let written = OpenOptions::new()
         .write(true)

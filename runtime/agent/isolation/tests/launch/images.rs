@@ -25,7 +25,7 @@ fn an_image_is_all_that_its_container_sees() {
     ];
     assert_eq!(top, expected);
     assert_eq!(lines.by_ref().take(2).collect::<Vec<_>>(), ["/tmp/..", "/"]);
-    // Nothing of the host is mounted, except for its /dev/null, which hides files.
+    // No host file system is mounted, except for the host's /dev/null, which masks sensitive files.
     let sources: BTreeSet<&str> = lines
         .filter(|line| !line.contains(" /null "))
         .map(|line| line.split(" - ").nth(1).unwrap().split(' ').next().unwrap())
@@ -104,7 +104,7 @@ fn the_kernels_files_are_protected() {
                   echo x > /dev/null; echo x > /dev/full 2>/dev/null || echo full; \
                   ls /dev; stat -fc %T /dev/shm";
     let devices = "fd full null ptmx pts random shm stderr stdin stdout tty urandom zero";
-    // Without an id map, root of the container is the host's.
+    // Without an id map, the container's root is the host's root.
     for id_map in [Some(IDS), None] {
         let image = Image::new();
         let spec = ContainerSpec {
@@ -123,7 +123,8 @@ fn links_in_an_image_do_not_lead_out() {
     if !is_root() {
         return;
     }
-    // The container would read the process files of another directory.
+    // An image whose `/proc` is a symlink must be rejected. Otherwise the container would look for
+    // its process files in another directory.
     let layer = tempfile::tempdir().unwrap();
     fs::set_permissions(layer.path(), fs::Permissions::from_mode(0o755)).unwrap();
     symlink("/tmp", layer.path().join("proc")).unwrap();

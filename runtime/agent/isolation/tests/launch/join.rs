@@ -69,7 +69,7 @@ fn a_joined_program_shares_everything() {
         let own = std::fs::read_link(format!("/proc/{}/ns/{kind}", init.pid)).unwrap();
         assert_eq!(own.to_str(), Some(line));
     }
-    // The container's two processes, and the joined shell.
+    // The joined shell sees three processes: the container's two, and itself.
     assert!(found.ends_with("here\n33\n3\n/\n"), "{found}");
     // Root in the container may signal its processes. The main program may exit before this one
     // does.
@@ -91,7 +91,7 @@ fn a_container_on_the_hosts_files_can_be_joined() {
     assert_eq!(run(&joining(supervisor, None, "exit 4")).code, 4);
     let program = joining(supervisor, None, "exec sleep 1000");
     let joined = start(&program, None);
-    // A joined program ends with the container.
+    // A joined program is killed together with the container.
     container.signal(Signal::KILL);
     assert_eq!(joined.finish().code, 128 + 9);
     container.finish();

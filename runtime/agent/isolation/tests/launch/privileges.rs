@@ -204,7 +204,9 @@ fn programs_with_32_bits_run_under_the_same_rules() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("program");
     let code = |seccomp: Option<Seccomp>, call, argument| {
-        // Another test's child may still hold a file that this process has written.
+        // Write the program under a temporary name, and let the container run a copy. A file cannot
+        // be executed while it is open for writing, and another test's child process may have
+        // inherited this process's descriptor.
         std::fs::write(
             path.with_extension("new"),
             program_with_32_bits(call, argument),
@@ -313,7 +315,7 @@ fn namespaces_are_separate_only_if_the_record_says_so() {
         namespaces,
         ..shell(script)
     };
-    // Shared memory is also a directory, `/dev/shm`.
+    // A private IPC namespace also needs a mount namespace, for a private `/dev/shm`.
     assert_eq!(different(&spec), "ipc mnt");
 }
 
@@ -329,7 +331,7 @@ fn a_container_has_its_host_name_and_loopback_interface() {
         hostname: Some(String::from("web-1")),
         ..image.run(script)
     };
-    // 9: up, loopback.
+    // The interface flags 0x9 mean "up" and "loopback".
     assert_eq!(output(&spec), "web-1\n0x9\nlo\n0\n");
 }
 

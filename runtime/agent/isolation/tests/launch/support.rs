@@ -16,13 +16,13 @@ use tepui_isolation::spec::{Bind, ContainerSpec, IdMap, Namespace, Namespaces, P
 /// How long to wait for a condition. Only a failing test waits this long.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The host's ids of containers with an id map.
+/// The id map for test containers.
 pub const IDS: IdMap = IdMap {
     first: 100_000,
     count: 65_536,
 };
 
-/// False, with a printed reason, if this test needs root and has none.
+/// Whether the test runs as root. If it does not, prints why the test is skipped.
 pub fn is_root() -> bool {
     let is_root = rustix::process::geteuid().is_root();
     if !is_root {
@@ -80,7 +80,7 @@ pub fn bind(source: &Path, target: &str) -> Bind {
 pub struct Image {
     pub directory: TempDir,
     pub layers: Vec<PathBuf>,
-    /// Keeps the lowest layer.
+    /// Keeps the shared base layer from being deleted.
     _base: Arc<TempDir>,
 }
 
@@ -102,7 +102,7 @@ impl Image {
         self.directory.path().join("upper")
     }
 
-    /// A container with this image, and with its own ids.
+    /// The spec of a container that runs `script` in this image, with an id map.
     pub fn run(&self, script: &str) -> ContainerSpec {
         ContainerSpec {
             root: Some(Root::Overlay {
@@ -117,8 +117,8 @@ impl Image {
     }
 }
 
-/// A small root file system with programs of this host. All images share it, and the last one
-/// removes it.
+/// A small root file system with programs copied from this host. All test images share it, and it
+/// is deleted when the last of them is dropped.
 fn base_layer() -> Arc<TempDir> {
     const PROGRAMS: &str = "cat chown id ls mkdir readlink sh sleep stat stty touch tty unshare wc";
     static LAYER: Mutex<Weak<TempDir>> = Mutex::new(Weak::new());
@@ -261,7 +261,8 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // A test that fails must not leave its container behind. Otherwise it has ended already.
+        // Kill the container, so that a failing test does not leave it behind. In a passing test,
+        // it has already exited.
         let _ = self.supervisor.kill();
         let _ = self.supervisor.wait();
     }

@@ -97,7 +97,7 @@ fn links_do_not_lead_to_other_files_of_the_host() {
         .error
         .unwrap();
     assert!(error.contains("cannot open data: No such file"), "{error}");
-    // A link in the image leads to a place within the container.
+    // A symlink in the image is resolved inside the container.
     let layer = tempfile::tempdir().unwrap();
     symlink(directory.path(), layer.path().join("link")).unwrap();
     let mut image = Image::new();
@@ -209,7 +209,8 @@ fn mount_points_are_not_created_in_volumes() {
             .contains("cannot create /data/new")
     );
     assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
-    // A sandbox belongs to its container.
+    // An owned volume, such as a sandbox, belongs to the container, so mount points may be created
+    // in it.
     let sandbox = Bind {
         owned: true,
         ..bind(directory.path(), "/data")
@@ -241,7 +242,8 @@ fn a_volume_is_given_to_its_user_once() {
         ))
     };
     assert_eq!(run(), "0\n0\n");
-    // Another container has changed it in the meantime.
+    // Simulate another container that changes the file's owner. The next start must not change it
+    // back.
     chown(&file, Some(IDS.first + 7), None).unwrap();
     assert_eq!(run(), "0\n7\n");
 }

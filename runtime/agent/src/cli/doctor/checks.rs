@@ -97,8 +97,9 @@ pub(super) fn work_dir(survey: &Survey<'_>) -> Result<(), String> {
     let kind = u32::try_from(statfs(&directory).map_err(failed)?.f_type);
     let is_in_memory = kind.is_ok_and(|kind| IN_MEMORY.contains(&kind));
     require(!is_in_memory, format!("{path} is in memory"))?;
-    // The agent sets the work directory's own permissions. If it is not root, tasks run as its
-    // user, so other users need no access.
+    // Check that other users can traverse the path. The agent sets the work directory's own
+    // permissions itself. If the agent is not root, tasks run as its user, so other users need no
+    // access.
     let mut around = directory.ancestors();
     if survey.flags.work_dir.is_dir() {
         // Check only the parents: `directory` is the work directory itself.
@@ -157,7 +158,8 @@ pub(super) fn certificates() -> Result<(), String> {
 
 pub(super) fn pressure() -> Result<(), String> {
     const FILE: &str = "/proc/pressure/memory";
-    // Some kernels have the file, but refuse to read it while the feature is off.
+    // Read the file instead of checking that it exists. Some kernels have the file, but fail reads
+    // while the feature is disabled.
     let text = fs::read(FILE).map_err(|error| format!("cannot read {FILE}: {error}"));
     text.map(drop)
 }

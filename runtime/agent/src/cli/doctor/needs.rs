@@ -9,7 +9,7 @@ use tepui_isolation::launch::Part;
 pub(super) struct Need {
     /// The name of the requirement. For a protection, this is its name in `--no_isolation`.
     pub name: &'static str,
-    /// Whether only some tasks use it.
+    /// Whether only some tasks need this requirement.
     pub is_optional: bool,
     pub what: &'static str,
     pub lost: &'static str,

@@ -1,4 +1,5 @@
-//! Files that are deleted but still open. They need space, although no directory lists them.
+//! Measures files that are deleted but still open. They occupy disk space, although no directory
+//! lists them.
 
 use rustix::fs::{AtFlags, CWD, FileType, Statx, StatxFlags, statx};
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,7 +9,7 @@ use std::path::{Path, PathBuf};
 /// The maximum number of open files of one container that are looked at.
 const FILES_MAX: usize = 1_000_000;
 
-/// The processes whose deleted files count for a directory.
+/// The processes whose open but deleted files count towards a directory's disk usage.
 #[derive(Clone, Debug, Default)]
 pub(in crate::container) struct Holders {
     /// The root processes. All their descendants count too.
@@ -41,7 +42,8 @@ pub(super) fn blocks_in(directory: &Path, holders: &Holders) -> u64 {
     let mut counted = BTreeSet::new();
     let blocks = deleted.filter_map(|(pid, (path, file))| {
         let theirs = tables.entry(pid).or_insert_with(|| Mounts::of(pid));
-        // The agent opened the output files, so they belong to the agent's mounts.
+        // Fall back to the agent's mount table. The agent opened the container's output files, so
+        // their mount ids come from its mount namespace.
         let found = theirs
             .place(file.stx_mnt_id, &path)
             .or_else(|| own.place(file.stx_mnt_id, &path))?;
@@ -68,7 +70,8 @@ pub(in crate::container) fn with_descendants(roots: &[u32]) -> BTreeSet<u32> {
     found
 }
 
-/// The entries of a directory. The list is empty if it is missing, as that of an exited process is.
+/// The entries of a directory. Empty if the directory is missing, as the `/proc` directory of an
+/// exited process is.
 pub(in crate::container) fn entries_of(
     directory: impl AsRef<Path>,
 ) -> impl Iterator<Item = PathBuf> {
@@ -102,7 +105,8 @@ struct Place {
     is_on_root: bool,
 }
 
-/// The table of mounts of a process: the device, the mounted directory and the mount point, by id.
+/// The mount table of a process. Maps each mount id to the device, the mounted directory, and the
+/// mount point.
 struct Mounts(BTreeMap<u64, [String; 3]>);
 
 impl Mounts {

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::Instant;
 use tepui_images::{Error, Evicted, Images, Reference};
 
-/// Determines how often images are checked when they are deleted by age.
+/// Without `--image_gc_config`, images are checked once per this many checks of the sandboxes.
 const INTERVAL_PART: u32 = 10;
 
 /// Deletes unused images, periodically and when the agent's disk is running out of space.
@@ -19,7 +19,7 @@ pub(super) struct ImageCollector {
 }
 
 impl ImageCollector {
-    /// `None` if the agent runs no images.
+    /// Creates the collector. `None` if the agent cannot run images.
     pub(super) fn new(roots: &Roots) -> Option<ImageCollector> {
         Some(ImageCollector {
             images: roots.images().ok()?.clone(),

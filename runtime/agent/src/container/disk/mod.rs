@@ -35,7 +35,8 @@ use trash::Trash;
 /// How often free space is measured.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long to wait for more ended containers, so that the disk is not measured for each of them.
+/// How long to collect further exited containers after the first one, so that the disk is measured
+/// once for all of them.
 const GATHER: Duration = Duration::from_millis(100);
 
 /// How many sandboxes are moved to the trash before the disk is measured again.
@@ -122,8 +123,8 @@ impl Collector {
                     self.trash.look();
                     let has_work = due || self.full || self.trash.has_work();
                     let has_more = has_work && self.collect(max_age);
-                    // Extra work between two checks must not postpone the next one, or images would
-                    // never be checked while the disk is full.
+                    // Restart the interval only when a scheduled check has finished. If unscheduled
+                    // work restarted it too, images would never be checked while the disk is full.
                     if due && !has_more {
                         looked = Some(Instant::now());
                     }
@@ -173,8 +174,8 @@ impl Collector {
         space
     }
 
-    /// Deletes what no container uses: all old sandboxes, then the fetcher's cache, then as many
-    /// images as necessary. Returns how full the disk is then.
+    /// Frees disk space by deleting unused data: the sandboxes of all exited containers, then the
+    /// fetcher's cache, then as many images as necessary. Returns the resulting disk usage.
     fn make_room(&mut self, space: Space, wanted: u64) -> Space {
         let began = Instant::now();
         while self.collect(Duration::ZERO) && began.elapsed() < CLEANUP_TIMEOUT {}

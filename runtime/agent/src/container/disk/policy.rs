@@ -5,15 +5,15 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-/// The default for the space that must stay free is 1/100 of the disk, up to a maximum.
+/// By default, the minimum free space is the disk's size divided by this number, up to a maximum.
 const MARGIN_PART: u64 = 100;
 const MARGIN_BYTES_MAX: u64 = 256 << 20;
 
 /// When sandboxes and images are deleted, and when tasks are refused.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Policy {
-    /// How long a sandbox is kept after its container ended, if the disk is nearly empty. The
-    /// fuller the disk, the shorter.
+    /// How long a sandbox is kept after its container has exited, if the disk is nearly empty. The
+    /// time shrinks as the disk fills up.
     pub delay: Duration,
     /// The share of the disk that should stay free, from 0 to 1. While less is free, no sandbox is
     /// kept.

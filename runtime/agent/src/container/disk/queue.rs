@@ -13,7 +13,8 @@ use std::time::{Duration, SystemTime};
 /// the others.
 const REMEMBERED_MAX: usize = 50_000;
 
-/// The levels of directories between an agent's directory and the sandboxes of its containers.
+/// The directory levels between an agent's directory and its sandboxes. Each entry lists the
+/// directory names that are possible at that level.
 const LEVELS: [&[&str]; 3] = [&["frameworks"], &[EXECUTORS, PLAIN], &["runs"]];
 
 /// Sandboxes by the time at which their containers ended.

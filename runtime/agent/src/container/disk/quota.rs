@@ -30,7 +30,8 @@ pub async fn enforce(interval: Duration, containers: Containers, node: Handle<Ag
                     suspects.insert(container_id.clone());
                 }
             } else if volumes.any(|disk| exceeded(disk).is_some()) {
-                // A volume outlives its tasks: the result may be older than this container.
+                // Measure again before killing the container. A volume outlives its tasks, so the
+                // measurement may date from before this container started.
                 suspects.insert(container_id.clone());
                 let measuring = containers.clone();
                 let id = container_id.clone();

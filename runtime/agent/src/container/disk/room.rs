@@ -5,7 +5,7 @@ use super::usage::{PAUSE_FACTOR, UNCOUNTED, size_of};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-/// How often free space is measured. A fast disk receives some tens of megabytes in this time.
+/// How often free space is measured. A fast disk can be filled by tens of megabytes in this time.
 const INTERVAL: Duration = Duration::from_millis(20);
 
 /// The limits for the files that are fetched into one sandbox.
@@ -19,10 +19,11 @@ pub(in crate::container) struct Room {
 }
 
 impl Room {
-    /// Runs `work`, and cancels it when a limit is exceeded. Blocks while it measures.
+    /// Runs `work`, and cancels it when a limit is exceeded. Blocks the thread during each
+    /// measurement.
     ///
     /// # Errors
-    /// The error lists the limit that was exceeded, or else is the error of `work`.
+    /// If a limit was exceeded, the error names it. Otherwise returns the error of `work`.
     pub(in crate::container) async fn guard(
         &self,
         work: impl Future<Output = Result<(), String>>,
@@ -52,7 +53,7 @@ impl Room {
     }
 
     fn check_margin(&self) -> Result<(), String> {
-        // A disk that cannot be measured is logged by the thread that deletes sandboxes.
+        // Ignore a disk that cannot be measured. The thread that deletes sandboxes logs that error.
         let Ok(space) = Space::measure(&self.sandbox) else {
             return Ok(());
         };

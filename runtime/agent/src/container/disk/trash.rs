@@ -1,11 +1,11 @@
-//! Deletes directories that tasks filled, whatever they contain.
+//! Deletes directories that tasks have written to, whatever they contain.
 //!
-//! A directory is first moved into the trash directory, so that it disappears from all lists at
-//! once. If the agent dies before everything is deleted, it continues after its restart. Inner
-//! directories are moved up into the trash directory too, so that a tree of any depth needs no more
-//! than two open files. Nothing behind a link or a mount is ever touched: links are deleted
-//! themselves, and the kernel refuses to move or delete a mount point. A task that was root may
-//! have left mounts, so they are unmounted first.
+//! A directory is first moved into the trash directory, so that it disappears from all listings at
+//! once. If the agent dies before everything is deleted, it continues after its restart.
+//! Subdirectories are moved up into the trash directory too, so that a tree of any depth needs no
+//! more than two open files. Nothing behind a symlink or a mount is ever touched: a symlink is
+//! deleted without being followed, and the kernel refuses to move or delete a mount point. A task
+//! that ran as root may have left mounts, so those are unmounted first.
 
 use crate::container::directory::{enter_directory, open_directory, path_of, unlock};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
@@ -48,7 +48,7 @@ impl Trash {
         self.has_work
     }
 
-    /// Moves the directory `doomed` out of the directory `around` into the trash.
+    /// Moves the entry `doomed` of the parent directory `around` into the trash.
     pub(in crate::container) fn take(
         &mut self,
         around: &OwnedFd,
@@ -78,8 +78,8 @@ impl Trash {
         }
     }
 
-    /// Deletes what is in the trash, about `budget` files of it. Returns how many entries could not
-    /// be deleted.
+    /// Deletes up to about `budget` files from the trash. Returns how many entries could not be
+    /// deleted.
     pub(super) fn empty(&mut self, mut budget: usize) -> u64 {
         let mut failed = 0;
         while budget > 0 {
@@ -130,7 +130,8 @@ impl Trash {
                 continue;
             }
             if *budget == 0 {
-                // Continue later, unless nothing can be deleted.
+                // The budget is used up. If anything was deleted, succeed so that a later call
+                // continues. Otherwise report the error.
                 return if progress { Ok(()) } else { result };
             }
             *budget -= 1;
@@ -142,7 +143,8 @@ impl Trash {
         result
     }
 
-    /// Deletes the entry `inner` of a directory, or moves it up if it is a directory itself.
+    /// Deletes the entry `inner` of a directory. If the entry is itself a directory, moves it to
+    /// the top of the trash instead.
     fn delete_within(&mut self, directory: &OwnedFd, inner: &CStr) -> io::Result<()> {
         let path = || path_in(directory, inner);
         let unlink = || unmounted(path, || unlinkat(directory, inner, AtFlags::empty()));
@@ -174,8 +176,9 @@ impl Trash {
     }
 }
 
-/// Moves the directory `doomed` out of the directory `around` into the trash directory at `trash`,
-/// where it is deleted later. Its name must be unique, and not a number.
+/// Moves the entry `doomed` of the parent directory `around` into the trash directory at `trash`,
+/// where it is deleted later. The name `doomed` must be unique in the trash, and must not be a
+/// number.
 pub(in crate::container) fn discard(
     around: &OwnedFd,
     doomed: &OsStr,
@@ -231,7 +234,7 @@ fn path_in(directory: &OwnedFd, name: &CStr) -> PathBuf {
     path_of(directory).join(OsStr::from_bytes(name.to_bytes()))
 }
 
-/// Deletes the directory `name` in the directory `around`, with all that it contains. Blocks.
+/// Deletes the directory `name` in the parent directory `around`, with all its contents. Blocks.
 pub(in crate::container) fn delete_all(around: &OwnedFd, name: &OsStr) -> io::Result<()> {
     // Unmount first: otherwise the files behind the mount would be deleted.
     while unmount(&path_of(around).join(name)) {}

@@ -38,7 +38,7 @@ pub(in crate::container) const UNCOUNTED: u64 = u64::MAX;
 /// The unit of the number of blocks that the kernel reports for a file.
 const BLOCK_BYTES: u64 = 512;
 
-/// The results for all directories.
+/// The measured sizes of all directories.
 #[derive(Clone, Debug)]
 pub(in crate::container) struct DiskUsage {
     measured: Arc<Mutex<Measured>>,
@@ -77,7 +77,8 @@ impl Size {
 }
 
 impl DiskUsage {
-    /// Measures each directory again after `age_max`. Rotated `output` does not count.
+    /// Creates an empty table. A size is measured again once it is older than `age_max`. The
+    /// rotated output that is registered in `output` does not count towards a size.
     pub(in crate::container) fn new(age_max: Duration, output: Registry) -> DiskUsage {
         DiskUsage {
             measured: Arc::default(),
@@ -135,7 +136,8 @@ impl DiskUsage {
         found
     }
 
-    /// Forgets the size of a directory. Its next result is from a measurement that begins later.
+    /// Discards the size of a directory. The next size that is reported for it comes from a
+    /// measurement that starts after this call.
     pub(in crate::container) fn forget(&self, directory: &Path) {
         self.measured.lock().directories.remove(directory);
     }
@@ -190,16 +192,16 @@ impl Measured {
     }
 }
 
-/// The space that a directory needs on its disk, or [`UNCOUNTED`]. Links and other disks that are
-/// mounted within it do not count.
+/// The disk space that a directory uses, or [`UNCOUNTED`]. Does not follow symlinks, or enter other
+/// file systems that are mounted inside the directory.
 pub(super) fn size_of(path: &Path) -> io::Result<u64> {
     size_without(path, None)
 }
 
-/// Like [`size_of`], without the `output` that is rotated.
+/// Like [`size_of`], but excludes the rotated output that is registered in `output`.
 fn size_without(path: &Path, output: Option<&Registry>) -> io::Result<u64> {
     let top = match open_directory(CWD, path) {
-        // Containers of Docker Engine can also write to single files of the host.
+        // The path may be a regular file: Docker containers also write to individual host files.
         Err(Errno::NOTDIR) => return Ok(blocks(&statat(CWD, path, AtFlags::SYMLINK_NOFOLLOW)?)),
         top => top?,
     };

@@ -31,13 +31,15 @@ pub(in crate::container) async fn terminate(running: Running, tree: Tree) {
         let _ = thread::Builder::new().spawn(move || done.send(stop_below_shell(&tree, signal)));
         paused = shell.await.ok().flatten();
     }
-    // This also detects an engine that is down, and would never report the container's exit.
+    // Also send the signal through the engine. That detects an engine that is down, which would
+    // never report the container's exit.
     if let Err(error) = running.terminate().await {
         tracing::warn!("{error}");
     }
     if let Some(shell) = paused {
-        // The init may not have passed the signal on yet, and the shell must run no further
-        // command. Both calls fail if the container was killed in the meantime.
+        // Signal the paused shell directly before resuming it. The init may not have forwarded the
+        // signal yet, and the shell must not run another command. Both calls fail harmlessly if the
+        // container was killed in the meantime.
         let _ = shell.signal(signal);
         let _ = shell.signal(Signal::CONT);
     }
@@ -53,7 +55,8 @@ fn stop_below_shell(tree: &Tree, signal: Signal) -> Option<Process> {
     }
     let mut signalled = BTreeSet::new();
     let mut empty_searches = 0;
-    // One search can miss a process whose parent is just ending.
+    // Stop only after two searches have found nothing. A single search can miss a process whose
+    // parent is just exiting.
     while empty_searches < 2 {
         let others = others(tree, &shell);
         if others.is_empty() {

@@ -47,8 +47,8 @@ impl Containers {
         let Some(docker) = self.settings().docker.clone() else {
             return;
         };
-        // A task's exit is reported before its removal starts, and that report may have stopped the
-        // agent.
+        // Also remove the exited containers whose removal has not started yet. A task's exit is
+        // reported first, and that report may be what stopped the agent.
         let mut ended: BTreeSet<String> = docker.running.lock().keys().cloned().collect();
         for id in self.table().ids() {
             ended.remove(id.as_str());
@@ -98,7 +98,8 @@ impl Containers {
                 }
             }
             docker.remove_records(known);
-            // Containers that end while the engine is away are removed as soon as it is back.
+            // If the engine goes down, search again as soon as it is back, to remove the containers
+            // that exited in between.
             let is_away = async { health.wait_for(Result::is_err).await.is_ok() };
             tokio::select! {
                 _ = tokio::time::timeout(ORPHANS_INTERVAL, is_away) => {}
@@ -119,7 +120,8 @@ impl Docker {
         for path in paths {
             let id = path.file_stem().and_then(|id| id.to_str());
             if id.is_some_and(|id| !known.contains(id)) {
-                // Directories with mounts stay. Their owner removes them.
+                // This fails for pin directories, which may contain mounts. The code that created
+                // them removes them.
                 let _ = fs::remove_file(path);
             }
         }

@@ -79,7 +79,8 @@ pub(super) fn with_own_image(kind: &Kind) -> Result<Kind, String> {
     })
 }
 
-/// Applies the parameters that need no engine. Those that only describe a container have no effect.
+/// Applies the Docker parameters that work without Docker Engine. Purely descriptive parameters are
+/// accepted and ignored.
 fn with_parameters(
     mut run: Option<CommandInfo>,
     docker: &DockerInfo,

@@ -26,11 +26,11 @@ impl Containers {
         docker.running.lock().get(id).cloned()
     }
 
-    /// Runs a program for a client in the container of a task. Blocks until it runs. `id` is the
-    /// name of its files.
+    /// Runs a program for a client in a task's container. Blocks until the program has started.
+    /// `id` names the program's files in the run directory.
     ///
     /// # Errors
-    /// When the container has exited, or the engine refuses.
+    /// If the container has exited, or the engine refuses.
     pub(in crate::container) fn visit_docker(
         &self,
         wanted: &LaunchRequest,
@@ -49,7 +49,8 @@ impl Containers {
             .as_ref()
             .and_then(|info| info.tty_info.as_ref());
         let size = terminal.map(|info| size_of(info.window_size.as_ref()));
-        // Wait even if the launch is cancelled. Otherwise the program could not be killed.
+        // Wait for the engine's response even if the launch is cancelled. Without that response,
+        // the agent could not kill the program.
         let visiting = running.visit(program, size.map(in_docker));
         let visited = Handle::current().block_on(visiting);
         let (visit, streams) = visited.map_err(|error| error.to_string())?;
@@ -115,7 +116,8 @@ impl Containers {
     }
 }
 
-/// Passes on the size of the client's window for as long as the session exists.
+/// Forwards changes of the client's window size to the program's terminal, for as long as the
+/// session exists.
 fn follow_size(visit: &Visit, size: spec::TerminalSize) -> Terminal {
     let (sizes, mut changes) = watch::channel(size);
     let visit = visit.clone();

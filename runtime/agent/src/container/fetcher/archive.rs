@@ -66,7 +66,8 @@ impl Extractor {
 
     fn starting_with(start: &[u8], name: &str) -> Extractor {
         match start {
-            // A plain archive starts with a name, which may look like any format.
+            // Check for an uncompressed tar archive first. It starts with a file name, which could
+            // look like any magic number.
             _ if start.get(257..262) == Some(b"ustar") => PLAIN,
             // The second magic number is that of `compress`.
             [0x1f, 0x8b | 0x9d, ..] => tar(&["tar", "-xzf", "-"], "gzip"),
@@ -82,7 +83,8 @@ impl Extractor {
             [0x04, 0x22, 0x4d, 0x18, ..] => tar(&["tar", "-I", "lz4", "-xf", "-"], "lz4"),
             [b'L', b'Z', b'I', b'P', ..] => tar(&["tar", "--lzip", "-xf", "-"], "lzip"),
             [b'P', b'K', 3 | 5 | 7, ..] => ZIP,
-            // A zip archive may follow a script that extracts it.
+            // A self-extracting zip archive starts with a script instead of the magic number, so
+            // fall back to the file name.
             _ if name.ends_with(".zip") => ZIP,
             _ => PLAIN,
         }

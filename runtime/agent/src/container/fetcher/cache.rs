@@ -30,11 +30,11 @@ pub(super) struct Cache {
 struct Table {
     files: BTreeMap<Key, Entry>,
     used_bytes: u64,
-    /// Increases with each use of a file.
+    /// A counter that increases with each use of a file, and so orders files by their last use.
     uses: u64,
 }
 
-/// The id of a user, and an address.
+/// The key of a cached file: the user id and the URL.
 pub(super) type Key = (u32, String);
 
 #[derive(Debug)]
@@ -46,8 +46,8 @@ struct Entry {
 }
 
 impl Entry {
-    /// Whether a fetch holds the file. Only this table hands out references, so the result stays
-    /// valid while it is locked.
+    /// Whether a fetch holds a reference to the file. Only the cache's table hands out references,
+    /// so the result stays valid while the table is locked.
     fn is_used(&self) -> bool {
         Arc::strong_count(&self.file) > 1
     }
@@ -88,7 +88,8 @@ impl Cache {
         if bytes_max > 0 {
             let parent = directory.parent().unwrap_or(directory);
             fs::create_dir_all(parent)?;
-            // Users get access to single files only, which the agent opens for them.
+            // Keep the directory private. A user's programs get access only to individual files,
+            // which the agent opens for them.
             DirBuilder::new().mode(0o700).create(directory)?;
         }
         Ok(Cache {
@@ -102,7 +103,8 @@ impl Cache {
         self.table.lock().used_bytes
     }
 
-    /// The file for a key, complete or not. `None` if the cache is off.
+    /// The cached file for a key, which may still have to be downloaded. `None` if the cache is
+    /// disabled.
     pub(super) fn file(&self, key: Key) -> Option<Arc<CachedFile>> {
         if self.bytes_max == 0 {
             return None;
@@ -159,7 +161,7 @@ impl Cache {
         }
     }
 
-    /// Deletes all files that are not in use. Returns their bytes.
+    /// Deletes all files that are not in use. Returns the number of freed bytes.
     pub(super) fn clear_unused(&self) -> u64 {
         let mut table = self.table.lock();
         let before = table.used_bytes;
@@ -175,7 +177,8 @@ impl Cache {
 }
 
 impl Table {
-    /// The entry of a file. `None` if it was deleted, even if there is another one for its key.
+    /// The table entry of `file`. `None` if the file was removed from the cache, even if a newer
+    /// file has the same key.
     fn entry(&mut self, file: &CachedFile) -> Option<&mut Entry> {
         let entry = self.files.get_mut(&file.key)?;
         std::ptr::eq(Arc::as_ptr(&entry.file), file).then_some(entry)
@@ -230,7 +233,8 @@ impl Table {
 impl CachedFile {
     /// Creates the empty file, for reading and writing.
     pub(super) fn create(&self) -> io::Result<File> {
-        // A program that a destroyed container has started may still write to the old file.
+        // Delete the old file instead of reusing it. A download program that was started for a
+        // destroyed container may still be writing to it.
         remove(&self.path);
         let mut options = OpenOptions::new();
         options.read(true).write(true).create_new(true).mode(0o600);
@@ -319,7 +323,8 @@ mod tests {
         assert_eq!(bench.cache.used_bytes(), 2);
         bench.cache.forget(&used);
         assert_eq!((bench.names().len(), bench.cache.used_bytes()), (0, 0));
-        // The file's space may be reused, but the fetch that holds it can continue.
+        // The forgotten file no longer counts towards the cache, so no space can be reserved for
+        // it. A fetch that holds it can still continue.
         assert!(!bench.cache.reserve(&used, 1));
     }
 

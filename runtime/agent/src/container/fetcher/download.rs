@@ -37,7 +37,8 @@ pub(super) struct Partial {
     /// How many bytes were received.
     length: u64,
     total: Option<u64>,
-    /// Identifies the version of the file on its server, if the server can continue a download.
+    /// The validator, such as an ETag, that identifies this version of the file. Set only if the
+    /// server can resume a download.
     version: Option<HeaderValue>,
 }
 
@@ -60,13 +61,14 @@ impl From<FetchError> for Interrupted {
     }
 }
 
-#[allow(clippy::needless_pass_by_value)] // `map_err` passes the error by value.
+// Takes the error by value, so that it can be passed to `map_err`.
+#[allow(clippy::needless_pass_by_value)]
 fn cannot_write(error: io::Error) -> FetchError {
     FetchError::Failed(format!("cannot write the file: {error}"))
 }
 
 impl Partial {
-    /// `file` is empty, and open for reading and writing.
+    /// Starts an empty download into `file`, which must be empty and open for reading and writing.
     pub(super) fn new(file: File) -> Partial {
         Partial {
             file,
@@ -92,7 +94,7 @@ impl Partial {
         self.length
     }
 
-    /// Passes the file to a program, which appends to it.
+    /// The file as the stdout of an external download program, which appends to it.
     pub(super) fn as_output(&self) -> Result<Files, FetchError> {
         Ok(Files {
             output: Some(self.file.try_clone().map_err(cannot_write)?),
@@ -100,7 +102,7 @@ impl Partial {
         })
     }
 
-    /// Counts the bytes that a program has written.
+    /// Updates the length after an external program has appended to the file.
     pub(super) fn sync(&mut self) -> Result<u64, FetchError> {
         self.length = self.file.metadata().map_err(cannot_write)?.len();
         Ok(self.length)
@@ -115,13 +117,15 @@ impl Partial {
         {
             let range = HeaderValue::try_from(format!("bytes={}-", self.length));
             headers.insert(RANGE, range.expect("digits are valid in a header"));
-            // If the file has changed, the server sends all of the new one.
+            // With `If-Range`, the server sends the whole file if it has changed since the first
+            // request.
             headers.insert(IF_RANGE, version.clone());
         }
         headers
     }
 
-    /// Prepares for a response: its body continues the file, or is all of it.
+    /// Prepares the file for the body of a response, which either continues the download or starts
+    /// again from the beginning.
     fn accept(&mut self, response: &Response) -> Result<(), Interrupted> {
         if response.status == StatusCode::PARTIAL_CONTENT {
             return match response.first_byte() == Some(self.length) {

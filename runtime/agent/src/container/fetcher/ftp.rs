@@ -18,7 +18,7 @@ use tokio::time::sleep;
 const TEMPORARY: [i32; 7] = [6, 7, 18, 28, 52, 55, 56];
 
 impl Fetch {
-    /// Downloads a file with `curl`, and continues where a transfer broke off.
+    /// Downloads a file with `curl`, and resumes interrupted transfers.
     pub(super) async fn ftp(
         &self,
         url: &str,

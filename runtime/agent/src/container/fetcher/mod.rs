@@ -1,13 +1,12 @@
 //! Fetches the files of a task or an executor into its sandbox, before it starts.
 //!
-//! - `sandbox` fetches all files of one sandbox, `source` says where a file comes from, `target`
-//!   where it goes, and `archive` how it is extracted.
-//! - `download` repeats requests that may succeed later, and continues where a transfer broke off.
-//! - `cache` shares files between containers, and `progress` tells the owner of a sandbox about
-//!   slow downloads.
-//!
-//! Files of the host are read, and archives extracted, by `programs` that run as the sandbox's
-//! user, so that a fetch gives no access to the files of other users.
+//! - `sandbox` fetches all files of one sandbox. `source` determines where a file comes from,
+//!   `target` where it goes, and `archive` how it is extracted.
+//! - `download` retries after temporary failures, and resumes interrupted transfers.
+//! - `cache` shares files between containers. `progress` reports slow downloads in the sandbox's
+//!   `stderr`.
+//! - `programs` runs external programs as the sandbox's user. They read host files and extract
+//!   archives, so that a fetch gives no access to the files of other users.
 
 mod archive;
 mod cache;
@@ -46,7 +45,7 @@ pub struct Options {
     pub stall_timeout: Duration,
     /// The base directory for relative paths. With `None`, they are rejected.
     pub frameworks_home: Option<PathBuf>,
-    /// Where Hadoop is installed. `None` searches for its program.
+    /// Where Hadoop is installed. With `None`, the agent searches for the `hadoop` program.
     pub hadoop_home: Option<PathBuf>,
 }
 
@@ -69,11 +68,12 @@ impl fmt::Debug for Fetcher {
 }
 
 impl Fetcher {
-    /// Empties the cache, as Mesos' agents do. A file in it is never compared with its server's
-    /// again, so a restart is how an operator gets rid of old versions.
+    /// Creates the fetcher and empties its cache, as Mesos agents do. A cached file is never
+    /// revalidated against its server, so restarting the agent is how an operator discards outdated
+    /// files.
     ///
     /// # Errors
-    /// When the directory cannot be used.
+    /// If the cache directory cannot be used.
     pub fn open(options: Options) -> io::Result<Fetcher> {
         Ok(Fetcher {
             cache: Cache::open(&options.cache_dir, options.cache_bytes)?,
@@ -94,7 +94,8 @@ impl Fetcher {
         &self.options.cache_dir
     }
 
-    /// Deletes all files in the cache that no container is using. Returns their bytes.
+    /// Deletes all files in the cache that no container is using. Returns the number of freed
+    /// bytes.
     pub fn clear_unused(&self) -> u64 {
         self.cache.clear_unused()
     }

@@ -73,11 +73,12 @@ pub(super) fn require(program: &str) -> Result<(), String> {
     }
 }
 
-/// The files of a program. By default its input is empty, and its output is dropped.
+/// The stdin and stdout of a program, and where it may write. By default its input is empty, and
+/// its output is discarded.
 #[derive(Debug, Default)]
 pub(super) struct Files {
     pub(super) input: Option<File>,
-    /// The sandbox's user becomes the owner of this file.
+    /// The program's stdout. The sandbox's user becomes the owner of this file.
     pub(super) output: Option<File>,
     /// Whether the program may create or modify files only in the sandbox.
     pub(super) is_fenced: bool,
@@ -120,7 +121,7 @@ impl Drop for Confined {
         let group = self.group.iter();
         let mut ended = group.map(|group| group.end(END_TIMEOUT).and_then(|()| group.remove()));
         match ended.find_map(Result::err) {
-            // The next agent tries again.
+            // Only log the failure. The next agent process retries the cleanup.
             Some(error) => tracing::warn!("cannot clean up a fetcher program: {error}"),
             None => self.run_dir.forget(&self.id),
         }
@@ -153,7 +154,8 @@ impl Fetch {
             }
             Some((name, value.into_string().ok()?))
         });
-        // The agent may have a lower limit, which it cannot raise.
+        // Limit the size of the files that the program writes. The agent's own limit may be lower,
+        // and cannot be raised.
         let own = getrlimit(Resource::Fsize).current;
         let size = Some(own.unwrap_or(u64::MAX).min(FILE_BYTES_MAX));
         let confined = Confined::new(self)?;
@@ -197,16 +199,18 @@ impl Fetch {
         status.map_err(|_| format!("{program} exited with an unknown status"))
     }
 
-    /// Hides other sandboxes and all volumes from a program, by mounting its own sandbox over those
-    /// directories. The program runs on the host as the sandbox's user, which all containers with
-    /// images share.
+    /// Hides the other sandboxes and all volumes from a fetcher program, by mounting the program's
+    /// own sandbox over the work directory and the volume directories. This is needed because the
+    /// program runs on the host as the sandbox's user, and all containers with images share that
+    /// user.
     fn confine(&self, mut spec: ContainerSpec) -> ContainerSpec {
         if self.isolation.support().of(Part::Mounts).is_ok() {
             if self.isolation.hides_files() {
                 let points = [&self.volumes[..], slice::from_ref(&self.work_dir)].concat();
                 spec.mounts.extend(self.isolation.covers(&points));
             }
-            // Mount over the volumes first: one of the disks may be in the agent's directory.
+            // Mount over the volume directories first, because one of them may be inside the work
+            // directory.
             for target in self.volumes.iter().chain([&self.work_dir]) {
                 spec.mounts.push(Mount::Bind(Bind {
                     source: PathBuf::from(OWN_SANDBOX),

@@ -5,7 +5,8 @@ use std::fs::File;
 use std::io::Write;
 use std::time::{Duration, Instant};
 
-/// When the first line is written. Most files need less time.
+/// How long a download runs before its first progress line is written. Most downloads finish
+/// sooner.
 const FIRST_LINE: Duration = Duration::from_secs(3);
 
 /// The pause between two lines.
@@ -46,7 +47,7 @@ impl Lines {
     }
 }
 
-/// A fetch into a sandbox.
+/// Reports the progress of a download that goes directly into a sandbox.
 impl Observer for Lines {
     fn reserve(&mut self, bytes: u64) -> Result<(), FetchError> {
         match bytes > FILE_BYTES_MAX {

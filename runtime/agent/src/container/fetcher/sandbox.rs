@@ -35,7 +35,8 @@ pub(in crate::container) struct Fetch {
     pub(in crate::container) isolation: Arc<Isolation>,
     /// Waits for these programs.
     pub(in crate::container) reaper: Reaper,
-    /// Where a restarted agent finds programs that an earlier one has left.
+    /// Records the running programs, so that a restarted agent can find those that its predecessor
+    /// left behind.
     pub(in crate::container) run_dir: RunDir,
     /// Where files go.
     pub(in crate::container) sandbox: PathBuf,
@@ -45,7 +46,7 @@ pub(in crate::container) struct Fetch {
     pub(in crate::container) volumes: Vec<PathBuf>,
     /// The owner of the files.
     pub(in crate::container) user: Arc<User>,
-    /// How much disk space the files may need.
+    /// The limits on the disk space that the files may use.
     pub(in crate::container) room: Room,
     /// Cancels the fetch.
     pub(in crate::container) stop: Stop,
@@ -66,7 +67,8 @@ impl Fetch {
     /// it stay.
     pub(in crate::container) fn fetch(&self, uris: &[Uri]) -> Result<(), String> {
         let mut shown = String::new();
-        // Use one guard for all files, because the guard lists the whole sandbox when it finishes.
+        // Enforce the disk limits with one guard for all files, because each guard lists the whole
+        // sandbox when it finishes.
         let all = self.room.guard(async {
             for uri in uris {
                 let value = uri.value.as_deref().unwrap_or_default();
@@ -92,7 +94,8 @@ impl Fetch {
         let home = self.fetcher.options.frameworks_home.as_deref();
         let source = Source::parse(value, home)?;
         if let Source::Host(path) = &source {
-            // A symlink could change after this check, so the files are also hidden from `cat`.
+            // Check the real path first. A symlink could change after this check, so the private
+            // files are also hidden from the `cat` program that reads the file.
             let real = path.canonicalize().unwrap_or_else(|_| path.clone());
             self.isolation.allow_path(&real)?;
         }
@@ -108,7 +111,8 @@ impl Fetch {
             _ => None,
         };
         match (cached, archive) {
-            // As in Mesos, the archive itself does not get into the sandbox.
+            // As in Mesos, a cached archive is extracted directly, without copying the archive
+            // itself into the sandbox.
             (Some(cached), Some(archive)) => {
                 self.extract(archive, cached.file, &target, name).await?;
             }
@@ -133,7 +137,8 @@ impl Fetch {
         }
     }
 
-    /// Writes a file, or what is missing of it, to `partial`.
+    /// Downloads a file into `partial`, or only the missing rest if `partial` already has its
+    /// start.
     async fn receive(
         &self,
         source: &Source,

@@ -19,7 +19,7 @@ pub(super) enum Source {
 }
 
 impl Source {
-    /// `home` is where relative paths start.
+    /// Parses the URI of a file to fetch. `home` is the base directory for relative paths.
     pub(super) fn parse(value: &str, home: Option<&Path>) -> Result<Source, String> {
         let value = value.trim_start();
         let Some((scheme, rest)) = value.split_once("://") else {

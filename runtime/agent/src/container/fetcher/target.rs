@@ -8,13 +8,13 @@ use std::ffi::OsStr;
 use std::fs::File;
 use std::path::Path;
 
-/// The place of one file in a sandbox. Tasks of the sandbox's user may replace the directories on
-/// its path at any time, so the agent only uses the open directory `around`.
+/// The destination of one file in a sandbox. Tasks that run as the sandbox's user may replace the
+/// directories on its path at any time, so the agent only uses the open parent directory `around`.
 #[derive(Debug)]
 pub(super) struct Target<'a> {
     around: File,
     name: &'a OsStr,
-    /// Relative to the sandbox, for messages.
+    /// The file's path relative to the sandbox, for messages.
     shown: &'a str,
 }
 

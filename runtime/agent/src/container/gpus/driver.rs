@@ -10,7 +10,8 @@ use std::process::{Command, Stdio};
 use std::sync::Once;
 use tepui_isolation::spec::{Bind, ContainerSpec, Mount};
 
-/// CUDA does not start without this device. Nothing creates it when a host boots.
+/// The device for unified memory, without which CUDA does not start. It is not created
+/// automatically when a host boots.
 const MEMORY: &str = "/dev/nvidia-uvm";
 
 /// The libraries for monitoring, computing and video.
@@ -32,7 +33,8 @@ const INSIDE: [(&str, &str); 2] = [
     ("PATH", "/usr/local/nvidia/bin"),
 ];
 
-/// Creates the device files of the GPUs that the kernel module has found, once.
+/// Creates the device files of the GPUs that the kernel module has found. Does nothing after the
+/// first call.
 pub(super) fn make_devices() {
     static MADE: Once = Once::new();
     MADE.call_once(|| {
@@ -48,7 +50,7 @@ pub(super) fn make_devices() {
             minor.trim().parse::<u32>().ok()
         });
         for number in numbers {
-            // 255 is the number of `/dev/nvidiactl`.
+            // 255 is the minor number of `/dev/nvidiactl`.
             make(&file_of(number), &["-c", &number.to_string(), "-c", "255"]);
         }
         if !super::numbers().is_empty() {
@@ -138,7 +140,8 @@ fn libraries() -> BTreeMap<String, PathBuf> {
     libraries
 }
 
-/// Some hosts have the 32-bit libraries in `/usr/lib`.
+/// Whether a library is a 64-bit one. Its directory does not tell, because some hosts keep their
+/// 32-bit libraries in `/usr/lib`.
 fn has_64_bits(path: &Path) -> bool {
     let mut start = [0; 5];
     let read = File::open(path).and_then(|mut file| file.read_exact(&mut start));

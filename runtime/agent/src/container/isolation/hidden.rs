@@ -12,13 +12,15 @@ use tepui_isolation::spec::Mount;
 impl Isolation {
     /// Whether containers without an image get [`Isolation::covers`].
     pub(in crate::container) fn hides_files(&self) -> bool {
-        // A running agent may have received its identity since its start.
+        // Warn here, and not only at startup, because the cluster may have become secure since the
+        // agent started.
         self.warn_of_exposure();
         secure::is_on() && self.can_hide()
     }
 
     fn can_hide(&self) -> bool {
-        // Without a pid namespace, `/proc` leads to the files of other tasks of the same user.
+        // Hiding also requires a PID namespace. Without one, a task could reach the files of the
+        // same user's other tasks through `/proc`.
         self.has(Isolator::PrivateFiles) && self.has(Isolator::PidNamespace)
     }
 
@@ -48,7 +50,8 @@ impl Isolation {
         }
     }
 
-    /// The real paths of the hidden files that exist now, without those within another one.
+    /// The canonical paths of the hidden files and directories that exist now. Omits those that are
+    /// inside another hidden directory.
     fn hidden(&self) -> Vec<PathBuf> {
         let mut real: Vec<PathBuf> = self
             .options
@@ -61,12 +64,14 @@ impl Isolation {
         real
     }
 
-    /// Checks that a real path of the host is not hidden, and contains nothing that is.
+    /// Checks that a canonical host path is neither inside a hidden directory nor a parent of a
+    /// hidden path.
     pub(in crate::container) fn allow_path(&self, path: &Path) -> Result<(), String> {
         if !secure::is_on() || self.options.off.contains(&Isolator::PrivateFiles) {
             return Ok(());
         }
-        // A path that does not exist yet may be created while the container runs.
+        // Also check the hidden paths that do not exist yet, because they may be created while the
+        // container runs.
         let mut all = self.hidden().into_iter().chain(self.options.hidden.clone());
         match all.find(|hidden| path.starts_with(hidden) || hidden.starts_with(path)) {
             None => Ok(()),
@@ -78,8 +83,8 @@ impl Isolation {
         }
     }
 
-    /// Where the directory `path` must be mounted, so that a container finds it under this path.
-    /// `None` if it is not hidden.
+    /// If the host directory `path` is hidden, returns where to mount it so that a container still
+    /// finds it under `path`. `None` if it is not hidden.
     pub(in crate::container) fn mount_point(&self, path: &Path) -> Option<PathBuf> {
         let hidden = self.hidden();
         let is_hidden = |path: &PathBuf| hidden.iter().any(|directory| path.starts_with(directory));

@@ -11,7 +11,7 @@ impl Isolation {
     /// Checks that the host can run images, with as much protection as the operator requires.
     ///
     /// # Errors
-    /// The error lists what is missing, and the flag that accepts the loss.
+    /// The error names the missing feature, and the flag that allows running images without it.
     pub(crate) fn allows_images(&self) -> Result<(), String> {
         self.support
             .of(Part::Overlay)
@@ -40,8 +40,9 @@ impl Isolation {
     /// Gives a joining program the same root user as the container of process `pid`. That container
     /// may have been started by an agent with different flags.
     pub(in crate::container) fn follow_root(&self, spec: &mut ContainerSpec, pid: u32) {
-        // The process enters its user namespace only once the container is set up, and drops its
-        // capabilities after that. So check the capabilities first.
+        // Check first that the process has dropped its capabilities. It does so only after entering
+        // its user namespace at the end of the container's setup, so until then its namespace is
+        // not final.
         if !has_dropped_capabilities(pid).unwrap_or(false) {
             return self.limit_root(spec);
         }

@@ -34,7 +34,7 @@ struct Place {
 }
 
 impl Nested {
-    /// The cgroup of the container around the container `name`.
+    /// The cgroup of the parent of the container `name`.
     fn outer_group(&self, name: &[String]) -> Option<Group> {
         let (_, around) = name.split_last()?;
         match self.entry(around) {
@@ -173,7 +173,8 @@ fn is_visit(wanted: &LaunchRequest) -> bool {
     wanted.session && rest.is_none_or(|rest| rest == v1::ContainerInfo::default())
 }
 
-/// A unique id for a container on this host: the containers of two agents may have the same name.
+/// Generates a container id that is unique on this host. The container's name is not enough,
+/// because containers of two agents may have the same name.
 pub(in crate::container) fn token() -> String {
     static NEXT: AtomicU64 = AtomicU64::new(0);
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);

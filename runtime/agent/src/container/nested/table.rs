@@ -15,9 +15,9 @@ use tepui_core::access::Launch;
 use tepui_core::ids::ContainerId;
 use tokio::sync::watch;
 
-/// The maximum number of containers in the table. Those that have ended count until they are
-/// removed. When the table is full, a new container replaces the oldest nested one that has ended,
-/// or is refused if there is none.
+/// The maximum number of containers in the table, including exited ones that have not been removed.
+/// When the table is full, a new container replaces the oldest nested container that has exited. If
+/// none has exited, the new container is refused.
 const CONTAINERS_MAX: usize = 10_000;
 
 /// One container that was started.
@@ -178,8 +178,8 @@ impl NestedTable {
         Some(done)
     }
 
-    /// Adds a container under its reserved name. Returns false if it was stopped in the meantime:
-    /// then the caller must end it.
+    /// Adds a container under its reserved name. Returns false if the container was stopped in the
+    /// meantime, in which case the caller must kill it.
     #[must_use]
     pub(super) fn fill(&self, name: &[String], entry: &Entry) -> bool {
         let mut stages = self.stages();
@@ -228,8 +228,8 @@ impl NestedTable {
             .collect()
     }
 
-    /// Removes the containers that are nested in an executor's container, which has ended, and
-    /// returns them. Some may still run.
+    /// Removes and returns the containers that are nested in an executor's container, after that
+    /// container has exited. Some of them may still be running.
     pub(in crate::container) fn close(&self, executor: &ContainerId) -> Vec<Entry> {
         let mut closed = Vec::new();
         self.stages().retain(|name, stage| {

@@ -14,15 +14,16 @@ use std::os::fd::OwnedFd;
 /// The size limit of an index file, twice what the maximum number of old files requires.
 const INDEX_BYTES_MAX: u64 = 16 << 10;
 
-/// With larger offsets, the sum of an offset and a file's length could overflow.
+/// The largest valid offset. With a larger one, adding a file's length could overflow.
 const OFFSET_MAX: u64 = 1 << 62;
 
-/// Where the output of one stream is.
+/// Records which file holds which part of one stream's output.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Index {
     /// How much output was moved to old files or deleted. The rest is in the current file.
     pub(super) moved: u64,
-    /// How many bytes at the start of the current file are part of `moved`.
+    /// How many bytes at the start of the current file are already counted in `moved`, and so must
+    /// be skipped.
     pub(super) stale: u64,
     /// Whether the stale bytes are a hole that is about to be cut out. Cutting the hole and
     /// updating the index cannot be done atomically, so readers inspect the file to see whether it
@@ -32,7 +33,7 @@ pub(super) struct Index {
     pub(super) old: Vec<OldFile>,
 }
 
-/// An old file. Its name changes with each rotation.
+/// A rotated file. Its name changes with each rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct OldFile {
     pub(super) inode: u64,
@@ -46,7 +47,8 @@ pub(super) struct Stream<'a> {
     pub(super) name: &'a str,
 }
 
-/// The name of the old file with this number. A copy has the number 0 until it is in the index.
+/// The name of the rotated file with this number. A new copy has the number 0 until it has been
+/// added to the index.
 pub(super) fn old_name(stream: &str, number: usize) -> String {
     match number {
         0 => format!(".{stream}.0"),
@@ -54,7 +56,8 @@ pub(super) fn old_name(stream: &str, number: usize) -> String {
     }
 }
 
-/// False if a file starts with a hole, and its file system reports holes.
+/// Whether the file starts with data instead of a hole. Always true if its file system does not
+/// report holes.
 pub(super) fn starts_with_data(file: &File) -> bool {
     seek(file, SeekFrom::Data(0)) == Ok(0)
 }
@@ -107,12 +110,13 @@ impl Stream<'_> {
         read().filter(is_valid).unwrap_or_default()
     }
 
-    /// The index, corrected by the state of the `current` file, and that file's length.
+    /// Returns the index, corrected to match the actual state of the `current` file, and that
+    /// file's length.
     pub(super) fn index(self, current: &File) -> io::Result<(Index, u64)> {
         let mut index = self.stored_index();
         let is_collapsed = index.is_collapsing && starts_with_data(current);
         let length = current.metadata()?.len();
-        // A shorter file was truncated by the task.
+        // If the file is shorter than its stale part, the task has truncated it.
         if is_collapsed || length < index.stale {
             index.stale = 0;
         }

@@ -11,17 +11,19 @@ use std::ops::Range;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{FileExt, MetadataExt};
 
-/// How often a read is repeated. A rotation takes much longer than a read.
+/// How many times a read is retried while a rotation is in progress. A rotation takes much longer
+/// than a read.
 const TRIES_MAX: usize = 1_000;
 
-/// The output of one stream that was kept at some moment.
+/// A snapshot of the output of one stream that has not been deleted by rotation yet.
 #[derive(Debug)]
 pub struct Kept {
     directory: OwnedFd,
     name: String,
     current: File,
     index: Index,
-    /// The old files with their offsets, oldest first. They stay readable after their deletion.
+    /// The open rotated files, each with the range of offsets that it holds, oldest first. They
+    /// stay readable even if a later rotation deletes them.
     old: Vec<(Range<u64>, File)>,
     size: u64,
 }
@@ -29,9 +31,10 @@ pub struct Kept {
 /// A part of the output.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Piece {
-    /// Larger than the requested offset if the output there is no longer kept.
+    /// The offset of `bytes`. It is larger than the requested offset if the output there has been
+    /// deleted.
     pub offset: u64,
-    /// Shorter than requested only at the end of the output.
+    /// The output. It is shorter than requested only at the end of the stream.
     pub bytes: Vec<u8>,
 }
 
@@ -131,7 +134,8 @@ fn too_fast() -> io::Error {
     io::Error::other("the output is rotated faster than it can be read: try again")
 }
 
-/// Opens the old files, oldest first. One that the task has deleted or changed ends the list.
+/// Opens the rotated files, and returns them oldest first. If the task has deleted or changed one,
+/// that file and all older ones are omitted.
 fn open_old(stream: Stream<'_>, index: &Index) -> Vec<(Range<u64>, File)> {
     let mut end = index.moved;
     let opened = index.old.iter().enumerate().map_while(|(place, old)| {

@@ -4,22 +4,22 @@ use super::STREAMS;
 use serde::{Deserialize, Serialize};
 use tepui_mesos::bytes;
 
-/// File systems cut only whole blocks out of a file.
+/// The block size. File systems can cut only whole blocks out of a file.
 const BLOCK_BYTES: u64 = 4096;
 
 /// The maximum number of old files of one stream. A reader opens all of them.
 pub(super) const OLD_FILES_MAX: usize = 100;
 
-/// The limit of `stdout` or of `stderr`.
+/// The rotation limits for one stream, `stdout` or `stderr`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limit {
-    /// A longer file is rotated. A multiple of 4096. Zero disables rotation.
+    /// The size above which the file is rotated. A multiple of 4096. Zero disables rotation.
     pub file_bytes: u64,
     /// How many old files are kept, from 1 to 100.
     pub old_files: usize,
 }
 
-/// What an agent's flags set.
+/// The rotation settings from the agent's flags.
 #[derive(Clone, Copy, Debug)]
 pub struct Rotation {
     /// The limit for containers that do not override it.
@@ -30,8 +30,8 @@ pub struct Rotation {
 }
 
 impl Rotation {
-    /// The limits for each of [`STREAMS`] of a container with these variables, and a message for
-    /// each value that is ignored.
+    /// Returns the limits for each of [`STREAMS`] of a container with these environment variables.
+    /// Also returns a message for each variable whose value is ignored.
     pub(super) fn limits(self, variables: &[(&str, &str)]) -> ([Limit; 2], Vec<String>) {
         let most = self.kept_bytes_max.max(self.default.kept_bytes());
         let mut ignored = Vec::new();
@@ -99,10 +99,10 @@ impl Limit {
     }
 }
 
-/// Reads the size of a file, and rounds it down to whole blocks.
+/// Parses a file size limit, and rounds it down to whole blocks.
 ///
 /// # Errors
-/// When the text is not a size, or the size is less than one block but not zero.
+/// If the text is not a size, or the size is less than one block but not zero.
 pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
     let size = text.parse().or_else(|_| bytes::parse(text));
     match size.map_err(|error| error.to_string())? {
@@ -113,10 +113,11 @@ pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
     }
 }
 
-/// Reads the number of old files.
+/// Parses the number of rotated files to keep.
 ///
 /// # Errors
-/// When it is out of range. Without an old file, each rotation would delete unread output.
+/// If the number is out of range. Zero is not allowed, because each rotation would then delete
+/// unread output.
 pub(crate) fn parse_old_files(text: &str) -> Result<usize, String> {
     match text.parse() {
         Ok(count @ 1..=OLD_FILES_MAX) => Ok(count),

@@ -19,7 +19,8 @@ use std::io::{self, Write};
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
-/// How far a fast writer may be ahead of the rotation before that output counts for its `disk`.
+/// How many bytes a fast writer may be ahead of the rotation before the excess counts towards its
+/// container's disk quota.
 const BACKLOG_BYTES_MAX: u64 = 4 << 30;
 
 /// A sandbox whose output is rotated.
@@ -69,8 +70,8 @@ impl Registry {
         fs::rename(new, path)
     }
 
-    /// How many bytes of the file `name` in `directory` are rotated output, at most. They do not
-    /// count for the container's `disk`.
+    /// The maximum number of bytes of the file `name` in `directory` that count as rotated output.
+    /// These bytes do not count towards the container's disk quota.
     pub(in crate::container) fn allowance(
         &self,
         directory: &OwnedFd,
@@ -97,7 +98,8 @@ impl Registry {
             (most, _) if is_old() => most,
             _ => 0,
         };
-        // XFS preallocates up to the file's length again.
+        // Double the allowance, because XFS may preallocate as much space again as the file's
+        // length.
         bytes.saturating_mul(2)
     }
 }
@@ -123,7 +125,7 @@ impl Containers {
             .collect();
         let (limits, ignored) = rotation.limits(&all);
         for line in ignored {
-            // The container can run without this line.
+            // Ignore errors: the container can run even if this message cannot be written.
             if let Ok(mut file) = open_output(&sandbox.join("stderr"), user) {
                 let _ = writeln!(file, "{line}");
             }
@@ -151,7 +153,8 @@ impl Containers {
             limits,
         };
         let registry = Registry::of(&self.settings().run_dir);
-        // `inside` itself may be a link in `/proc`.
+        // Append `.`, because `inside` may itself be a link in `/proc`, and a link in the last
+        // component is not followed.
         let directory = enter_directory(CWD, inside.join(".")).map_err(io::Error::from);
         if let Err(error) = directory.and_then(|directory| registry.add(&directory, &entry)) {
             tracing::warn!(%id, "the output of a container is not rotated: {error}");

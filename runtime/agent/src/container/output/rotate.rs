@@ -1,7 +1,8 @@
-//! Moves the start of a long file to old files.
+//! Rotates an output file, by moving its start into numbered files.
 //!
 //! The process may be killed after any step. The index is always stored before the step that it
-//! describes, readers are correct in each state, and the next rotation completes what is left.
+//! describes, so readers get correct results in every state, and the next rotation completes any
+//! unfinished steps.
 
 use super::index::{Index, OldFile, Stream, old_name, starts_with_data};
 use super::limits::Limit;
@@ -27,8 +28,9 @@ fn punch(file: &File, bytes: u64) -> io::Result<()> {
 
 impl Stream<'_> {
     /// Rotates the stream if it exceeds `limit`. Returns the range of file lengths that require no
-    /// further work. `seen` is a length that the file has had since the last rotation.
-    /// `may_shorten` is called with the file's inode.
+    /// further work. `seen` is a length that the file has had since the last rotation, and is used
+    /// to detect truncation. `may_shorten` is called with the file's inode, and decides whether
+    /// rotated bytes may be cut out of the file instead of being left as a hole.
     pub(super) fn rotate(
         self,
         limit: Limit,
@@ -39,7 +41,8 @@ impl Stream<'_> {
         let current = self.open(self.name, OFlags::RDWR)?;
         let found = current.metadata()?;
         if found.nlink() != 1 {
-            // The other hard link could be a file of the host.
+            // Do not rotate a file with several hard links. The task could have linked a file of
+            // the host here.
             return Err(io::Error::other("the file has another hard link"));
         }
         let (mut index, length) = self.index(&current)?;
@@ -50,10 +53,12 @@ impl Stream<'_> {
             self.store(&index)?;
         }
         self.rename_old(&index);
-        // The kernel does not cut out the last byte of a file.
+        // Always leave at least one byte, because the kernel refuses to cut out a range that
+        // reaches the end of the file.
         let due = (length - index.stale).saturating_sub(1) / limit.file_bytes;
         let end = index.stale + due * limit.file_bytes;
-        // A fast writer may be ahead by more than the limit keeps. Skip copying the excess.
+        // A fast writer may have written more than all rotated files can hold. Skip copying the
+        // excess, which would be deleted anyway.
         let excess = due.saturating_sub(limit.old_files as u64) * limit.file_bytes;
         if excess > 0 {
             self.discard(&current, &mut index, excess, limit)?;
@@ -73,7 +78,8 @@ impl Stream<'_> {
         let rest = length - index.stale;
         if index.stale > 0 {
             punch(&current, index.stale)?;
-            // Readers detect the collapse by the end of the hole, so the hole must be visible.
+            // Cut out the hole only if the file system reports it. Readers detect a finished cut by
+            // the hole's disappearance.
             if !starts_with_data(&current) && may_shorten(found.ino()) {
                 self.collapse(&current, &mut index)?;
             }
@@ -81,8 +87,9 @@ impl Stream<'_> {
         Ok(index.stale + rest..=index.stale.saturating_add(limit.file_bytes))
     }
 
-    /// Records that all of `current` is new output, following a file of length `seen`. The offsets
-    /// of output that the task deleted must not be reused.
+    /// Updates the index after the task has truncated the file, which had the length `seen`.
+    /// Everything now in `current` is new output. It gets new offsets, because the offsets of the
+    /// deleted output must not be reused.
     pub(super) fn start_over(self, current: &File, seen: u64, limit: Limit) -> io::Result<Index> {
         let stored = self.stored_index();
         let mut index = Index {
@@ -93,12 +100,13 @@ impl Stream<'_> {
         Ok(index)
     }
 
-    /// Copies the next bytes of the current file to a new old file. `index` changes only with
+    /// Copies the next bytes of the current file to a new rotated file. Updates `index` only on
     /// success.
     fn move_one(self, mut current: &File, index: &mut Index, limit: Limit) -> io::Result<()> {
         let mut copy = self.create(&old_name(self.name, 0))?;
         let found = current.metadata()?;
-        // The same users must be able to read it. This fails only if the agent is not root.
+        // Give the copy the same owner, so that the same users can read it. This fails only if the
+        // agent is not root.
         let _ = fchown(&copy, Some(found.uid()), Some(found.gid()));
         copy.set_permissions(Permissions::from_mode(found.mode() & 0o666))?;
         current.seek(SeekFrom::Start(index.stale))?;
@@ -134,17 +142,19 @@ impl Stream<'_> {
         if index.stale > 0 {
             punch(current, index.stale)?;
         }
-        // If the first write failed on a full disk, space has been freed now.
+        // Retry storing the index. If the first attempt failed on a full disk, space has been freed
+        // now.
         stored.or_else(|_| self.store(index))
     }
 
-    /// Renames the old files that still have the number from before the last change of the index.
+    /// Renames the rotated files whose numbers do not match the index yet.
     fn rename_old(self, index: &Index) {
         for (place, old) in index.old.iter().enumerate().rev() {
             let [from, to] = [place, place + 1].map(|number| old_name(self.name, number));
             let found = statat(self.directory, &from, AtFlags::SYMLINK_NOFOLLOW);
             if found.is_ok_and(|found| found.st_ino == old.inode) {
-                // If the task has a directory of that name, the next rotation replaces this file.
+                // This fails if the task has created a directory with the new name. The next
+                // rotation then replaces this file.
                 let _ = renameat(self.directory, &from, self.directory, &to);
             }
         }
@@ -154,7 +164,7 @@ impl Stream<'_> {
     fn collapse(self, current: &File, index: &mut Index) -> io::Result<()> {
         index.is_collapsing = true;
         self.store(index)?;
-        // Only some file systems support this. In others, the hole stays.
+        // Only some file systems can cut a range out of a file. On the others, the hole stays.
         if fallocate(current, FallocateFlags::COLLAPSE_RANGE, 0, index.stale).is_ok() {
             index.stale = 0;
         }

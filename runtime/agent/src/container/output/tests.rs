@@ -64,7 +64,7 @@ fn output(start: u64, end: u64) -> Vec<u8> {
 #[test]
 fn a_reader_gets_the_right_bytes_while_they_are_written_and_rotated() {
     const END: u64 = 3_000_000;
-    // The file system of the second directory cannot shorten a file.
+    // `/dev/shm` is a tmpfs, which cannot cut a range out of a file.
     let temporary = std::env::temp_dir();
     let usual = temporary.as_path();
     let memory = Path::new("/dev/shm");
@@ -108,7 +108,8 @@ fn a_rotation_that_was_interrupted_is_readable_and_is_completed() {
     let sandbox = Sandbox::new();
     let stream = sandbox.stream();
     sandbox.writer().write_all(&output(0, 10_000)).unwrap();
-    // The copy is in the index, but is neither renamed nor removed from the current file.
+    // Simulate an interrupted rotation: the copy is in the index, but it has not been renamed, and
+    // its bytes have not been removed from the current file.
     fs::write(sandbox.at(".stdout.0"), output(0, 8192)).unwrap();
     let inode = fs::metadata(sandbox.at(".stdout.0")).unwrap().ino();
     let mut index = Index {
@@ -121,7 +122,8 @@ fn a_rotation_that_was_interrupted_is_readable_and_is_completed() {
     sandbox.keeps(0, 10_000);
     assert_eq!(stream.rotate(LIMIT, 0, |_| false).unwrap(), 10_000..=16_384);
     assert_eq!(fs::read(sandbox.at("stdout.1")).unwrap(), output(0, 8192));
-    // The same index is stored before and after the hole is cut out.
+    // The stored index is the same just before and just after the hole is cut out, so readers must
+    // handle both states.
     index.is_collapsing = true;
     stream.store(&index).unwrap();
     sandbox.keeps(0, 10_000);

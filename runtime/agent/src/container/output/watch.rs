@@ -30,7 +30,7 @@ use std::time::{Duration, Instant, SystemTime};
 const PAUSE: Duration = Duration::from_millis(10);
 const PAUSE_FOR_FILE: Duration = Duration::from_micros(200);
 
-/// How often the files are checked for which the kernel sends no events.
+/// The polling interval for files without an inotify watch.
 const POLL: Timespec = Timespec {
     tv_sec: 0,
     tv_nsec: 250_000_000,
@@ -54,7 +54,7 @@ struct Watcher {
     run_dir: RunDir,
     work_dir: WorkDir,
     registry: Registry,
-    /// `None` if the user has too many instances of inotify.
+    /// The inotify instance. `None` if the user has reached the limit on inotify instances.
     events: Option<OwnedFd>,
     /// The watched sandboxes, by the paths of their registry entries.
     sandboxes: BTreeMap<PathBuf, (Entry, Vec<Watched>)>,
@@ -69,7 +69,8 @@ struct Watched {
     /// The file lengths that require no work, starting at the last length seen. `None` before the
     /// first check, which finishes any rotation that a killed watchdog left incomplete.
     fine: Option<RangeInclusive<u64>>,
-    /// The identities of the file that had these lengths, and of the container's sandbox.
+    /// `identity` identifies the file that `fine` refers to, and `sandbox` identifies the
+    /// container's sandbox directory.
     identity: Option<Identity>,
     sandbox: Option<Identity>,
     /// The watch that reports the next write.
@@ -144,7 +145,7 @@ impl Watcher {
         written
     }
 
-    /// The entries that are not loaded.
+    /// The paths of the registry entries that this watcher has not loaded yet.
     fn unknown(&self) -> Vec<PathBuf> {
         let all = entries_of(&self.registry.directory).filter(|path| path.extension().is_none());
         all.filter(|path| !self.sandboxes.contains_key(path))
@@ -171,7 +172,8 @@ impl Watcher {
         self.sandboxes.insert(path, (entry, files));
     }
 
-    /// Loads the entries that no event has reported. Returns those of exited containers.
+    /// Loads the registry entries that inotify has not reported. Returns the entries of containers
+    /// that have exited.
     fn sweep(&mut self) -> Vec<PathBuf> {
         for path in self.unknown() {
             self.load(path);
@@ -192,16 +194,18 @@ impl Watcher {
             .iter()
             .filter_map(|file| self.events.as_ref().zip(file.watch))
         {
-            // The kernel has removed the watch of a deleted file.
+            // Ignore errors: if the file was deleted, the kernel has already removed its watch.
             let _ = inotify::remove_watch(events, watch);
         }
-        // A new container may have the same sandbox, or a sandbox with the same inode.
+        // Delete the entry only if it is unchanged. A new container with the same sandbox, or with
+        // a sandbox that reuses the inode, may have rewritten it.
         if record::read::<Entry>(path) == Ok(Some(entry)) {
             let _ = fs::remove_file(path);
         }
     }
 
-    /// Checks the files whose watch `is_due`, and those without one. Returns their number.
+    /// Checks each file whose inotify watch satisfies `is_due`, and each file that has no watch.
+    /// Returns how many files were checked.
     fn check(&mut self, is_due: impl Fn(i32) -> bool) -> u32 {
         let mut checked = 0;
         for (entry, files) in self.sandboxes.values_mut() {
@@ -225,7 +229,8 @@ impl Watcher {
                 let is_same = file.identity == Some(identity(&found));
                 match &mut file.fine {
                     Some(fine) if is_same && fine.contains(&length) => *fine = length..=*fine.end(),
-                    // Many containers never write. The first check waits for the first byte.
+                    // Many containers never write any output, so postpone the first full check
+                    // until the file is not empty.
                     None if length == 0 => file.remember_sandbox(entry),
                     _ => file.rotate(entry, length, &self.work_dir, &self.run_dir),
                 }
@@ -251,18 +256,19 @@ impl Watched {
         let most = self.limit.file_bytes;
         self.fine = Some(match &rotated {
             Ok(fine) => fine.clone(),
-            // Try again when the file has grown by as much as its limit.
+            // After a failure, try again once the file has grown by another rotation size.
             Err(_) => 0..=length.saturating_add(most),
         });
         if let (Err(error), false, true) = (rotated, self.has_failed, length > most) {
             self.has_failed = true;
-            // `eprintln` would panic on a full disk.
+            // Avoid `eprintln`, which would panic if the log's disk is full.
             let path = self.path.display();
             let _ = writeln!(io::stderr(), "cannot rotate {path}: {error}");
         }
     }
 
-    /// Like [`Stream::rotate`], but the file and its directory may have been replaced.
+    /// Like [`Stream::rotate`], but first detects whether the file or its sandbox directory has
+    /// been replaced.
     fn rotate_in(
         &mut self,
         directory: &OwnedFd,
@@ -270,8 +276,9 @@ impl Watched {
     ) -> io::Result<RangeInclusive<u64>> {
         let sandbox = identity(&File::from(directory.try_clone()?).metadata()?);
         if *self.sandbox.get_or_insert(sandbox) != sandbox {
-            // A new container with the same ID has its own entry. Two watchers of one file would
-            // each mistake the other's rotation for a truncation.
+            // The sandbox was replaced by that of a new container with the same ID, which has its
+            // own entry. Stop rotating here: two watchers of one file would each mistake the
+            // other's rotation for a truncation.
             return Ok(0..=u64::MAX);
         }
         let name = self.name;

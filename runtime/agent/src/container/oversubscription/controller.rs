@@ -75,7 +75,8 @@ impl Controller {
         let newest = self.known.last()?.clone();
         let why = self.thresholds.exceeded(&Host::read())?;
         self.ended = Some(now);
-        // If this container does not exit, choose another one next time.
+        // Move this container to the other end of the list, so that another one is chosen next time
+        // if this one does not exit.
         self.known.rotate_right(1);
         Some((newest, why))
     }

@@ -46,7 +46,7 @@ pub(super) struct Estimator {
     warm_up: Duration,
     containers: BTreeMap<ContainerId, Observed>,
     now: Duration,
-    /// The last estimate of CPUs and memory.
+    /// The CPUs and memory in the last estimate.
     told: [f64; 2],
 }
 
@@ -60,7 +60,8 @@ impl Estimator {
         }
     }
 
-    /// Adds measurements of all containers. `now` counts from any moment.
+    /// Records one measurement of every container. `now` is the time since an arbitrary fixed
+    /// moment.
     pub(super) fn observe(&mut self, now: Duration, samples: &BTreeMap<ContainerId, Sample>) {
         self.now = now;
         self.containers.retain(|id, _| samples.contains_key(id));
@@ -75,7 +76,7 @@ impl Estimator {
         }
     }
 
-    /// What can be lent now, as revocable resources.
+    /// The resources that can be offered as revocable now.
     pub(super) fn estimate(&mut self) -> Resources {
         let mut sums = [0.0, 0.0];
         for observed in self.containers.values() {
@@ -112,7 +113,8 @@ impl Observed {
     fn add(&mut self, now: Duration, sample: &Sample) {
         let passed = now.saturating_sub(self.at).as_secs_f64();
         if passed > 0.0 {
-            // If the container was replaced by one of the same id, the time may go back.
+            // The CPU time may decrease if the container was replaced by a new one with the same
+            // id.
             let cpus = (sample.cpu_secs - self.last.cpu_secs).max(0.0) / passed;
             let weight = 0.5_f64.powf(passed / HALF_LIFE.as_secs_f64());
             let used = [cpus, sample.used_megabytes];
@@ -153,7 +155,7 @@ mod tests {
     fn what_is_not_used_is_lent_after_a_while() {
         let mut estimator = Estimator::new(Duration::from_secs(60));
         assert_eq!(observe(&mut estimator, 60, 1.0, 300.0), [""]);
-        // 4 CPUs minus 20 % headroom are 3.2.
+        // 4 CPUs minus 20 % headroom are 3.2. The container uses 1, which leaves 2.2.
         let lent = "cpus(revocable):2.2;mem(revocable):480";
         assert_eq!(observe(&mut estimator, 10, 1.0, 300.0), [lent]);
         // A peak takes effect immediately, and decays slowly.

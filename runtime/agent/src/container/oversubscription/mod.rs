@@ -24,7 +24,8 @@ use tepui_node::driver::Handle;
 /// How often containers are measured, unless estimates are wanted more often.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The warm-up of a container, in intervals between estimates. By default it lasts one minute.
+/// How long a new container is observed before its unused resources are offered, as a multiple of
+/// the interval between estimates. By default that is one minute.
 const WARM_UP_INTERVALS: u32 = 4;
 
 /// How often the pressure on the host is read.
@@ -89,7 +90,7 @@ async fn protect(mut controller: Controller, containers: &Containers, node: &Han
             tracing::warn!(%container_id, "killing a container with revocable resources: {why}");
             let history = &containers.settings().history;
             history.lock().counts.preempted += 1;
-            // As in Mesos, its tasks are gone, not failed.
+            // As in Mesos, the container's tasks are reported as gone, not as failed.
             let message = "Container preempted by QoS correction";
             let why = Termination::new(Reason::ContainerPreempted, message);
             if !node.input(Input::End { container_id, why }).await {

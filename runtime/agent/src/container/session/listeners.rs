@@ -1,4 +1,4 @@
-//! The output of a container on its way to all clients that listen to it.
+//! Distributes a container's output to all clients that listen to it.
 
 use parking_lot::{Mutex, MutexGuard};
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 /// The maximum length of a piece.
 pub(super) const PIECE_BYTES: usize = 16 << 10;
 
-/// How much memory a waiting piece needs beside its bytes, at most.
+/// An upper bound on the memory that a queued piece needs in addition to its bytes.
 const PIECE_OVERHEAD: usize = 128;
 
 /// How many bytes of output are buffered for the owner, the client that started the container. When
@@ -43,7 +43,7 @@ pub enum Listener {
 #[derive(Debug)]
 pub struct Pieces(mpsc::UnboundedReceiver<Waiting>);
 
-/// Tells when a listener is cut off.
+/// Notifies a listener that it was disconnected for reading too slowly.
 #[derive(Debug)]
 pub struct CutOff(oneshot::Receiver<()>);
 
@@ -60,7 +60,8 @@ struct Queue {
     pieces: mpsc::UnboundedSender<Waiting>,
     /// How many more bytes may wait for the listener.
     room: Arc<Semaphore>,
-    /// Cuts off the listener. `None` for the owner.
+    /// Disconnects the listener if it falls too far behind. `None` for the owner, which is never
+    /// disconnected.
     cut: Option<oneshot::Sender<()>>,
 }
 
@@ -107,7 +108,8 @@ impl Listeners {
         let (cut, is_cut) = oneshot::channel();
         let (bytes, cut) = match listener {
             Listener::Owner => (OWNER_BYTES, None),
-            // One piece must fit, or no client could listen.
+            // The buffer must hold at least one piece, or every client would be disconnected at
+            // once.
             Listener::Attached(bytes) => (bytes.max(PIECE_BYTES + PIECE_OVERHEAD), Some(cut)),
         };
         let room = Arc::new(Semaphore::new(bytes.min(Semaphore::MAX_PERMITS)));

@@ -30,7 +30,7 @@ pub struct VolumeStatus {
     size_bytes: u64,
     /// `None` before the first measurement, and for a volume that is missing or has too many files.
     used_bytes: Option<u64>,
-    /// What is wrong with its directory, if its data is missing.
+    /// If the volume's data is missing, a message that explains what is wrong with its directory.
     missing: Option<String>,
 }
 
@@ -65,8 +65,8 @@ impl Containers {
         statuses.collect()
     }
 
-    /// How much disk space containers need, and how much they have requested. Only those that have
-    /// requested any are listed. Blocks.
+    /// The disk usage and the disk quota of each container. Lists only the containers that have
+    /// requested disk space. Blocks.
     pub(in crate::container) fn disk_statistics(
         &self,
     ) -> Vec<(ContainerId, Vec<v1::DiskStatistics>)> {
@@ -104,8 +104,8 @@ impl Containers {
         self.disk_usage().of(&self.directories_of(&subject));
     }
 
-    /// Adds the size of the sandbox and of the persistent volumes, and their limits. `sizes` has
-    /// the sizes of directories that are known.
+    /// Adds the sizes and limits of the sandbox and of the persistent volumes to the statistics.
+    /// `sizes` holds the directories that have been measured so far.
     pub(super) fn add_disk(
         &self,
         subject: &Subject,
@@ -140,7 +140,8 @@ impl Containers {
             let parts = written.copied();
             parts.fold(*own, u64::saturating_add)
         });
-        // Without a limit, a size that is not known is of no use.
+        // `UNCOUNTED` only exists to exceed any quota. Without a quota, report such a size as
+        // unknown.
         statistics.disk_used_bytes = used.filter(|used| limit.is_some() || *used < UNCOUNTED);
         if limit.is_some() {
             statistics.disk_statistics.push(v1::DiskStatistics {
@@ -176,7 +177,7 @@ impl Containers {
         };
         let root = self.settings().work_dir.root();
         let requested = subject.requested();
-        // The search for deleted files costs time, so it is only made for quotas.
+        // Searching for deleted open files is slow, so do it only for containers with a disk quota.
         let has_quota = requested.clone().any(|item| item.name() == "disk");
         let holders = |with_images| Holders {
             roots: if has_quota {

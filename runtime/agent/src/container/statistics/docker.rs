@@ -16,7 +16,7 @@ use tokio::time::timeout;
 /// How long the engine may take to measure containers.
 const ENGINE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Finds the cgroups and the networks that the engine has made.
+/// Finds the cgroups and the network namespaces that the engine has created for these containers.
 pub(super) fn find_groups<'a>(subjects: impl Iterator<Item = &'a mut Subject>) {
     let mut hierarchies = None;
     for subject in subjects {
@@ -35,7 +35,8 @@ pub(super) fn find_groups<'a>(subjects: impl Iterator<Item = &'a mut Subject>) {
     }
 }
 
-/// Asks the engine about those of its containers whose processes this agent cannot see. Blocks.
+/// Requests statistics from the engine for the Docker containers whose processes this agent cannot
+/// see. Blocks.
 pub(super) fn ask_engine(
     subjects: &BTreeMap<&Name, Subject>,
 ) -> BTreeMap<Name, v1::ResourceStatistics> {
@@ -53,7 +54,8 @@ pub(super) fn ask_engine(
     Handle::current().block_on(async {
         let asking = hidden.into_iter().map(|(name, running)| async move {
             let answer = timeout(ENGINE_TIMEOUT, running.statistics()).await;
-            // An engine that hangs is reported elsewhere.
+            // Skip the container on an error or timeout. The engine's health check reports an
+            // engine that hangs.
             Some((name, answer.ok()?.ok()?))
         });
         let answers = asking.collect::<JoinSet<_>>().join_all().await;

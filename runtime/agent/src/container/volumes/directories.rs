@@ -37,11 +37,11 @@ const DESTROYED_MAX: usize = 10_000;
 pub struct Directories {
     /// The agent's work directory.
     root: PathBuf,
-    /// Writes the audit log.
+    /// The HTTP gate, through which volume operations are written to the audit log.
     gate: Option<Gate>,
     /// This lock also serializes all changes to directories, so it is held during disk I/O.
     ledger: Mutex<LedgerState>,
-    /// What is wrong with the directories that are missing, by their paths.
+    /// An error message for each volume directory that is missing, by path.
     problems: Mutex<BTreeMap<PathBuf, String>>,
     /// The operations that are not yet durable in the journal, oldest first. The agent bounds their
     /// number.
@@ -73,7 +73,8 @@ impl Directories {
         &self.root
     }
 
-    /// Reads what the previous agent has stored. `writes` are the agent's journal.
+    /// Loads the ledger that the previous agent process stored, and reconciles it with `writes`,
+    /// the records of the agent's journal.
     pub fn recover(&self, writes: &[Write]) {
         let read = record::read(&self.root.join(LEDGER)).unwrap_or_else(|error| {
             tracing::error!("{error}: rebuilding it from the volumes that exist now");
@@ -124,10 +125,10 @@ impl Directories {
         self.problems.lock().get(volume_dir).cloned()
     }
 
-    /// Checks that a volume has its directory, or has never had one.
+    /// Checks that a volume's directory exists, unless the volume has never been used.
     ///
     /// # Errors
-    /// The error lists the directory that is missing, and what to do.
+    /// The error names the missing directory, and says what to do.
     pub(crate) fn check(&self, volume_dir: &Path) -> Result<(), String> {
         let mut ledger = self.ledger.lock();
         let examined = self.examine(&mut ledger.current, volume_dir);
@@ -263,7 +264,8 @@ impl Directories {
                 }
                 entry.directory = Some(found);
             }
-            // The directory is missing, unreadable or replaced, so its disk may be unmounted.
+            // The directory is missing, unreadable or replaced, so its disk may be unmounted. Defer
+            // the deletion.
             _ => {}
         }
         let entries = ledger.volumes.values();
@@ -293,7 +295,8 @@ impl Directories {
                 ledger.volumes.remove(&key);
             }
         } else if found.has_files {
-            // The entry may come from a backup that is older than this directory.
+            // Do not delete a different directory that has files. The ledger entry may come from a
+            // backup that is older than this directory.
             let id = id_of(volume_dir);
             let path = volume_dir.display();
             tracing::warn!("{path} stays: it is not the directory of the destroyed volume '{id}'");
@@ -301,7 +304,7 @@ impl Directories {
         }
     }
 
-    /// Returns whether the directory is gone.
+    /// Deletes a volume's directory. Returns whether the directory is gone.
     fn delete(&self, volume_dir: &Path) -> bool {
         let id = id_of(volume_dir);
         let path = volume_dir.display();
@@ -363,7 +366,7 @@ impl Directories {
 fn create(volume_dir: &Path) -> io::Result<()> {
     volume_dir.parent().map_or(Ok(()), create_passable)?;
     create_private(volume_dir)?;
-    // The directories of its role, `roles` and `volumes` may be new too.
+    // Also sync the three parent directories, `volumes/roles/ROLE`, because they may be new too.
     let mut parents = volume_dir.ancestors().skip(1).take(3);
     parents.try_for_each(|parent| File::open(parent)?.sync_all())
 }

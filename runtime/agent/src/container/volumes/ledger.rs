@@ -53,7 +53,8 @@ pub(super) enum State {
 #[serde(default)]
 pub(super) struct Directory {
     inode: u64,
-    /// Nanoseconds since the Unix epoch; 0 if the file system does not store them.
+    /// The directory's creation time, in nanoseconds since the Unix epoch. 0 if the file system
+    /// does not store it.
     created_at: u64,
     pub(super) has_files: bool,
 }
@@ -97,8 +98,8 @@ impl Entry {
     }
 }
 
-/// The path of a volume's directory. It is relative if it is in the work directory `root`, which an
-/// operator may move.
+/// The ledger key for a volume's directory, which is its path. A path inside the work directory
+/// `root` is stored as a relative one, because an operator may move the work directory.
 pub(super) fn key(root: &Path, directory: &Path) -> String {
     let path = directory.strip_prefix(root).unwrap_or(directory);
     path.to_string_lossy().into_owned()
@@ -170,7 +171,8 @@ fn presumed_state(item: &Resource, last: Option<State>) -> State {
     match last {
         Some(State::Used) => State::Used,
         Some(State::Unused | State::Destroyed) => State::Unused,
-        // `tepui service` creates a volume only to use it at once.
+        // `tepui service` uses a volume as soon as it has created it, so assume that the volume has
+        // had a directory.
         None if app_of(item).is_some() => State::Used,
         None => State::Unused,
     }

@@ -19,7 +19,8 @@ pub(super) const DOOMED: &str = "volumes/doomed";
 /// The directory for data that was in the way of a new volume. The agent never deletes it.
 const ORPHANED: &str = "volumes/orphaned";
 
-/// The root of the disk with a volume's directory, `volumes/roles/ROLE/ID`.
+/// The root of the disk that holds a volume, given the volume's directory
+/// `<root>/volumes/roles/ROLE/ID`.
 fn disk_of(directory: &Path) -> io::Result<&Path> {
     let disk = directory.ancestors().nth(4);
     disk.ok_or_else(|| io::ErrorKind::InvalidInput.into())

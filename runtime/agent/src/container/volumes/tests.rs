@@ -186,7 +186,7 @@ fn a_destroy_waits_for_its_disk_and_survives_a_crash() {
     let mut bench = Bench::new();
     bench.unmount();
     destroy(&bench.restart(), &bench.volume);
-    // A snapshot has replaced the operation.
+    // Simulate a snapshot that has replaced the `DESTROY` operation in the journal.
     bench.journal.clear();
     bench.restart();
     bench.mount();
@@ -339,7 +339,7 @@ fn destroyed_volumes_go_whatever_happens() {
             thread::sleep(Duration::from_millis(1));
         }
     };
-    // As if the agent had ended while it deleted a volume.
+    // Simulate an agent that stopped while it was deleting a volume.
     fs::create_dir_all(doomed.join("0/0/deep")).unwrap();
     finish_wiping(root.path(), &Resources::default());
     all_gone();

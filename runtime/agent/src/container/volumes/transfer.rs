@@ -1,4 +1,4 @@
-//! Saves the volumes of an instance to an archive, and fills empty ones from an archive.
+//! Saves the volumes of an app instance to an archive, and restores an archive into empty volumes.
 
 use super::removal::{DOOMED, create_numbered, delete_later};
 use super::{directory_of, disk_root};
@@ -53,7 +53,7 @@ impl VolumeLocation {
         let parts = Vec::from_iter(parts.filter(|part| !matches!(*part, "" | ".")));
         let name = parts.join("/").replace('%', "%25").replace('/', "%2F");
         if name.is_empty() || name == ".." {
-            // Neither can be the name of a directory in the archive.
+            // An empty name or `..` cannot be the name of a directory in the archive.
             return None;
         }
         Some(VolumeLocation {
@@ -137,7 +137,7 @@ impl Staged {
     pub fn commit(self) -> io::Result<()> {
         for (staging_dir, volume) in &self.0 {
             volume.directory.parent().map_or(Ok(()), create_passable)?;
-            // The kernel replaces only an empty directory.
+            // `rename` replaces a directory only if it is empty, so this cannot overwrite any data.
             fs::rename(staging_dir.join(DATA), &volume.directory)?;
             syncfs(File::open(staging_dir)?)?;
         }

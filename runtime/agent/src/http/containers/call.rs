@@ -18,7 +18,7 @@ const DEPTH_MAX: usize = 16;
 /// The longest id: ids become file names.
 const ID_BYTES_MAX: usize = 255;
 
-/// The relevant fields from the part of a call that belongs to its type, e.g. `kill_container`.
+/// The relevant values from the field of a call that its type selects, such as `kill_container`.
 pub(super) struct Part {
     pub(super) name: Name,
     pub(super) command: Option<v1::CommandInfo>,
@@ -32,10 +32,10 @@ pub(super) struct Part {
     pub(super) needs: Arc<Launch>,
 }
 
-/// Reads the part of `call` that belongs to its type.
+/// Reads the field of `call` that its type selects.
 ///
 /// # Errors
-/// If the part is missing or invalid.
+/// If the field is missing or invalid.
 pub(super) fn part(kind: Type, call: Call) -> Result<Part, Refusal> {
     let field = kind.name().to_lowercase();
     let share = call.launch_container.as_ref().map(share).transpose()?;

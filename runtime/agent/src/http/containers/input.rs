@@ -109,7 +109,7 @@ impl Calls {
     }
 
     fn read(&self, record: &[u8]) -> Result<AttachContainerInput, Refusal> {
-        // A record is a call, so the limit for the bodies of calls applies, too.
+        // Each record is a call, so the size limit for call bodies applies to it too.
         if record.len() > self.bytes_max {
             let text = format!("The body is too long: at most {} bytes", self.bytes_max);
             return Err(refused(StatusCode::PAYLOAD_TOO_LARGE, text));
@@ -180,15 +180,16 @@ async fn feed(
         InputRequest::Input(bytes) => bytes,
     };
     if bytes.is_empty() {
-        // At a terminal, a client types ctrl-D instead.
+        // An empty record closes the input, except with a terminal, where the client sends ctrl-D
+        // instead.
         if !session.has_terminal() {
             session.end_input();
         }
         return Ok(());
     }
     if session.send(turn, bytes).await.is_err() {
-        // The program has closed its input, and may still run. Read no more input until it ends, so
-        // that an endless one costs nothing.
+        // The program has closed its input, but may still be running. Stop reading the request
+        // until the program exits, so that a client that sends endless input uses no resources.
         session.ended().await;
     }
     Ok(())

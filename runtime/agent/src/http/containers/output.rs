@@ -36,8 +36,8 @@ pub(super) fn output(
     if let Some((pieces, mut cut)) = session.listen(listener) {
         let agent = agent.clone();
         tokio::spawn(async move {
-            // The output ends a moment before the program does. If the container was killed then,
-            // the program's exit status would be lost.
+            // Wait for the program to exit, too. Its output closes a moment earlier, and killing
+            // the container at that point would lose the exit status.
             let ended = async {
                 if let Some(name) = &own {
                     // The container may have been removed already.
@@ -51,7 +51,8 @@ pub(super) fn output(
                 () = cut.happens() => true,
             };
             if is_cut {
-                // Close the connection, because the client may never read what was sent before.
+                // Close the connection. The client was cut off for reading too slowly, so it may
+                // never read the output that is already queued.
                 hangup.now();
             }
             if let Some(name) = own {

@@ -71,7 +71,7 @@ impl Sender {
             (Action::AttachContainersInput | Action::AttachContainersOutput, Some(around)) => {
                 (action, around)
             }
-            // All other calls with a single id act on standalone containers.
+            // Any other call on a top-level container id is about a standalone container.
             _ => {
                 let action = of_standalone;
                 let whole = &Object::CLUSTER;
@@ -93,12 +93,14 @@ impl Sender {
                 user,
                 ..work.object()
             };
-            // The audit log has a line for this container already.
+            // Call `decide`, which writes to the audit log, only on a refusal. The log already has
+            // a line for this container.
             if !caller.may(action, &object) {
                 caller.decide(action, &object).map_err(forbidden)?;
             }
         }
-        // A program in a container has that container's user, volumes, privileges and secrets.
+        // Also require the permissions that were needed to launch the enclosing containers. A
+        // program inside a container gets that container's user, volumes, privileges and secrets.
         let outer: Vec<Arc<Launch>> = (2..=name.len())
             .filter_map(|depth| agent.nested.needs(&name[..depth]))
             .collect();

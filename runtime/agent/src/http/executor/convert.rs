@@ -9,7 +9,7 @@ use tepui_mesos::convert::ids;
 use tepui_mesos::protobuf;
 use tepui_mesos::v1;
 
-/// Where an executor runs.
+/// The container and networks of an executor.
 #[derive(Debug)]
 pub(super) struct Place {
     /// The executor's container.

@@ -50,7 +50,7 @@ pub struct ExecutorApi {
     pub history: SharedHistory,
     /// The address at which tasks are reached.
     pub ip: IpAddr,
-    /// The current stream of each executor.
+    /// The current event stream of each executor.
     pub streams: Streams,
     /// The interval of the heartbeats to executors.
     pub heartbeat: Duration,
@@ -265,7 +265,7 @@ fn ending() -> Refusal {
     refused(503, "this node is ending")
 }
 
-/// A refusal with another status than 400.
+/// An error response with a status other than 400.
 fn refused(status: u16, text: &str) -> Refusal {
     Refusal {
         status,

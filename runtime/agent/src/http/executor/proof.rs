@@ -1,5 +1,6 @@
-//! Authenticates executors in a secure cluster, by token or by socket. Their requests bypass the
-//! gate, even without TLS, and can reach only the executor's own calls.
+//! Authenticates executors in a secure cluster, by their token or by the owner of their socket.
+//! Executors' requests bypass the gate, which authenticates all other clients. They do not need
+//! TLS, and can reach only the executor's own calls.
 
 use super::super::needs::plain_path;
 use super::super::{AgentHttp, operator};
@@ -21,7 +22,8 @@ use tepui_isolation::network::client_socket;
 use tepui_node::access::{Caller, Gate, How, Identity};
 use tokio::sync::Semaphore;
 
-/// How many searches for the owner of a socket run at once. Any client can cause one.
+/// The maximum number of concurrent searches for the owner of a socket. The limit is needed because
+/// any client can trigger a search.
 const SEARCHES_MAX: usize = 2;
 
 /// How many sockets are remembered with their owners.
@@ -108,7 +110,8 @@ impl Recognizer {
             roles: all(),
             apps: all(),
             jobs: all(),
-            // A user name that ends like a wildcard pattern must not match other users.
+            // Grant nothing for a user name that ends with `%`. It would be read as a wildcard
+            // pattern, and match other users.
             users: Vec::from_iter(Some(owner.user).filter(|user| !user.ends_with('%'))),
             ..Rights::default()
         };
@@ -122,7 +125,8 @@ impl Recognizer {
 }
 
 impl Unproven {
-    /// Resolves once the cluster is secure, unless the connection belongs to this container.
+    /// Resolves when an unauthenticated executor's stream must be closed: once the cluster has
+    /// become secure, unless the connection's socket belongs to the container `container_id`.
     pub(super) async fn until_refused(self, container_id: &ContainerId) {
         let Unproven(recognizer, arrival) = self;
         while recognizer.gate.mode() != Mode::Secure {
@@ -134,7 +138,8 @@ impl Unproven {
     }
 }
 
-/// The executor's token in a request. Other credentials are for the gate.
+/// The executor token in a request, if there is one. Any other credentials are left for the gate to
+/// check.
 fn token_in(head: &Parts) -> Option<&str> {
     let value = head.headers.get(header::AUTHORIZATION)?.to_str().ok()?;
     let (scheme, token) = value.split_once(' ')?;
@@ -178,8 +183,9 @@ pub(in super::super) async fn intercept(
         if !is_of_executors || mode == Mode::Secure {
             return gate.run(Request::from_parts(head, body)).await;
         }
-        // The gate would close the stream when the cluster becomes secure, which makes many
-        // executors kill their tasks.
+        // Bypass the gate even though the executor is not authenticated. The gate would close the
+        // stream when the cluster becomes secure, and many executors kill their tasks when that
+        // happens.
         head.extensions.insert(Unproven(Arc::clone(&own), arrival));
         return serve(
             State(own.executors.clone()),

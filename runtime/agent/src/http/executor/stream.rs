@@ -14,8 +14,8 @@ use tepui_node::http::records::Records;
 use tepui_node::net::connection::Requests;
 use tokio::sync::mpsc;
 
-/// How many encoded records wait for the connection. Further events wait unencoded, because they
-/// are smaller.
+/// The maximum number of encoded records that are queued for the connection. Further events stay
+/// queued in their unencoded form, which is smaller.
 const RECORDS_MAX: usize = 64;
 
 /// A channel for the records of a stream.

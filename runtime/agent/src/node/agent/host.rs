@@ -25,8 +25,8 @@ pub struct Host {
 }
 
 impl Host {
-    /// `containers` are those of the agent. Call [`Host::perform`] from one thread only, as
-    /// otherwise the effects have no order.
+    /// Creates a host for the agent's `containers`. Call [`Host::perform`] from one thread only, or
+    /// the order of the effects is undefined.
     #[must_use]
     pub fn new(containers: Containers, api: ExecutorApi) -> Host {
         Host {
@@ -42,7 +42,7 @@ impl Host {
         self.containers.settings().volumes.note_write(write);
     }
 
-    /// Performs an effect after all before it. Does not block.
+    /// Performs an effect once all earlier effects are done. Does not block.
     pub fn perform(&self, effect: Effect) {
         let may_block = match &effect {
             Effect::WipeVolumes { .. } => {
@@ -99,7 +99,7 @@ impl Host {
 /// Keeps items in order, whether they are handled on the calling thread or on a worker thread.
 #[derive(Clone, Debug)]
 struct Turns<T> {
-    /// `None` while no other thread handles items.
+    /// The items that wait for the worker thread. `None` while no worker thread is running.
     waiting: Arc<Mutex<Option<VecDeque<T>>>>,
 }
 
@@ -158,7 +158,7 @@ mod tests {
         assert_eq!(turns.admit(1, false), Turn::Now(1));
         assert_eq!(turns.admit(2, true), Turn::Elsewhere);
         assert_eq!(turns.next(), Some(2));
-        // The other thread still handles 2.
+        // The worker thread is still handling item 2, so item 3 must wait behind it.
         assert_eq!(turns.admit(3, false), Turn::Later);
         assert_eq!(turns.admit(4, true), Turn::Later);
         assert_eq!(

@@ -26,7 +26,8 @@ pub(super) fn fitted(mut message: ToMaster) -> ToMaster {
     message
 }
 
-/// Shortens the tasks that exceed an equal share of `bytes_max`. Returns their number.
+/// Shortens each task description that is larger than an equal share of `bytes_max`. Returns how
+/// many were shortened.
 fn shorten<'a>(
     tasks: impl ExactSizeIterator<Item = &'a mut Arc<TaskInfo>>,
     bytes_max: usize,

@@ -17,10 +17,11 @@ use tepui_mesos::v1::{self, check_info, check_status_info, network_info};
 use tepui_node::driver::Handle;
 use tepui_node::http::client;
 
-/// How many causes of failed health checks are written to a sandbox. They count towards its quota.
+/// The maximum number of failed health checks whose causes are written to a task's `stderr`. These
+/// lines count towards the task's disk quota.
 const CAUSES_MAX: usize = 100;
 
-/// Longer causes are cut.
+/// The maximum length of a cause, in characters. Longer ones are truncated.
 const CAUSE_CHARS_MAX: usize = 500;
 
 /// What one check does.
@@ -296,7 +297,7 @@ fn address(port: Option<u32>, protocol: Option<network_info::Protocol>) -> Strin
     format!("{host}:{}", port.unwrap_or(0))
 }
 
-/// Uses curl, as Mesos does, and like Mesos does not verify the server's certificate.
+/// An HTTPS check. Like Mesos, it uses curl and does not verify the server's certificate.
 fn secure(address: &str, path: &str) -> CheckMethod {
     let arguments = [
         "curl",
@@ -320,7 +321,7 @@ fn secure(address: &str, path: &str) -> CheckMethod {
     }))
 }
 
-/// Zero disables the timeout.
+/// Converts a check's timeout from seconds. Zero disables the timeout.
 fn timeout(seconds: Option<f64>) -> Duration {
     let duration = seconds_or(seconds, 20.0);
     if duration.is_zero() {
@@ -366,7 +367,8 @@ fn passes(method: &CheckMethod, seen: Seen) -> bool {
     }
 }
 
-/// The result as it appears in a task's status. Without a result the field is empty, as in Mesos.
+/// Encodes a check's result as it appears in a task's status. If there is no result yet, the field
+/// for the check's type is present but empty, as in Mesos.
 fn status_bytes(task_id: &TaskId, kind: check_info::Type, seen: Seen) -> Arc<[u8]> {
     let mut status = v1::CheckStatusInfo {
         r#type: Some(kind),

@@ -9,7 +9,7 @@ use tepui_core::model::TaskState;
 pub struct Counts {
     /// Tasks that ended, by state.
     pub ended: BTreeMap<TaskState, u64>,
-    /// Executors that are over.
+    /// The number of executors that have exited.
     pub executors_terminated: u64,
     /// Status updates that were accepted.
     pub valid_updates: u64,

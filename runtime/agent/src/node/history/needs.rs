@@ -45,7 +45,8 @@ impl Needs {
 }
 
 impl TaskEntry {
-    /// What the task adds to the container of its executor, or why it is invalid.
+    /// The resources that the task adds to its executor's container, or why the task's description
+    /// is invalid.
     pub(crate) fn share(&self) -> &Result<Share, String> {
         self.share.get_or_init(|| {
             let described: v1::TaskInfo = kind::decode(&self.info.verbatim)?;
@@ -55,7 +56,8 @@ impl TaskEntry {
 }
 
 impl ExecutorEntry {
-    /// What the executor and its live tasks need. Only the first call reads all tasks.
+    /// The combined resources of the executor and its live tasks. Only the first call iterates over
+    /// all tasks; the result is then kept up to date.
     pub fn needs(&self) -> &Needs {
         self.needs.get_or_init(|| {
             let mut needs = Needs::default();

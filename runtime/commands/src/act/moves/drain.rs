@@ -41,7 +41,7 @@ impl Outcome {
     }
 }
 
-/// The tasks on the agents, as indices into the snapshot's.
+/// Returns the tasks on these agents, as indices into the snapshot's running tasks.
 fn tasks_on(survey: &Survey, agents: &[String]) -> Vec<usize> {
     let running = &survey.snapshot.running;
     let machines = &survey.snapshot.machines;
@@ -98,8 +98,8 @@ fn effects(
         let running = &survey.snapshot.running[task];
         let app = survey.app(task).map(|(_, app)| app);
         let outcome = match app {
-            // This entry is an idle volume, or a task that has stopped since the masters were
-            // queried.
+            // The entry belongs to an app but is not one of its tasks. It is either an idle volume,
+            // or a task that has stopped since the masters were queried.
             None if applications.contains(&running.task.application) => continue,
             None => Outcome::Foreign,
             Some(app) if app.has_volumes() => Outcome::HasVolume,
@@ -139,7 +139,8 @@ pub fn start_first(
     let mut services = Service::all(session)?;
     let survey = Survey::read(session, &mut services)?;
     let (mut effects, fits) = effects(survey, &services, agents);
-    // From this sentence on, the master's preview does not depend on the tasks.
+    // Replace the start of the master's preview, which describes the tasks. Keep the rest, from the
+    // sentence "No new tasks ..." onwards.
     let rest = plain.effects.into_iter();
     effects.extend(rest.skip_while(|effect| !effect.starts_with("No new tasks")));
     let preview = Preview {
@@ -174,7 +175,8 @@ fn move_all(
     agents: &[String],
     end: Moment,
 ) -> Result<(), Failure> {
-    // A task may have been launched just before the deactivation.
+    // Repeat until nothing is left to move, because a task may have been launched just before the
+    // agents were deactivated.
     loop {
         let survey = Survey::read(session, services)?;
         let mut moves = Vec::new();

@@ -30,7 +30,7 @@ type AppKey = (usize, String);
 struct Leaving {
     app: AppKey,
     task_id: String,
-    /// The agent for its replacement. Without one, the scheduler chooses.
+    /// The agent on which to start the replacement task. If `None`, the scheduler chooses.
     to: Option<String>,
     /// The line to print once the task has stopped.
     report: String,

@@ -22,7 +22,8 @@ use tepui_plan::compact::moves::{Move, Terms};
 use tepui_plan::compact::room::make_room;
 use tepui_plan::compact::usual_steps;
 
-/// The maximum number of moves in one run, and of waiting instances to free capacity for.
+/// The maximum number of moves in one run. It also limits the number of waiting instances for which
+/// capacity is freed.
 const MOVES_MAX: usize = 1000;
 
 /// The maximum number of moves listed in a preview.
@@ -177,8 +178,9 @@ fn effects(survey: &Survey, moves: &[Move]) -> Vec<String> {
     lines
 }
 
-/// Counts the leading moves that can run concurrently. A later move may need capacity that an
-/// earlier one frees, or may satisfy its app's constraints only afterwards.
+/// Counts how many moves at the start of `moves` can run concurrently. A later move may have to
+/// wait because it needs capacity that an earlier move frees, or because it satisfies its app's
+/// constraints only after an earlier move.
 fn independent(survey: &Survey, moves: &[Move], most: usize) -> usize {
     let depends = |one: &Move, earlier: &Move| {
         let (key, app) = app_of(survey, one);

@@ -1,7 +1,8 @@
 //! The planner's view of the cluster, with the tasks and status of each app.
 //!
-//! Placement rules come from the masters' export. Masters of 0.2.0 have no export, so their API
-//! describes the cluster, and the schedulers' definitions describe the apps.
+//! Placement rules come from the masters' export of the cluster. Masters of release 0.2.0 cannot
+//! export it, so in that case the cluster is read from their API, and the placement rules are
+//! derived from the schedulers' app definitions.
 
 use super::AppKey;
 use crate::act::service::{Service, failed};
@@ -51,7 +52,7 @@ impl App {
         self.rules.app.is_resident()
     }
 
-    /// Whether the scheduler can replace its tasks on other agents.
+    /// Whether the scheduler can move the app's tasks to other agents.
     pub fn can_move(&self) -> bool {
         !self.has_volumes() && !self.rules.app.every_agent
     }
@@ -75,7 +76,8 @@ impl App {
 pub struct Survey {
     pub snapshot: Snapshot,
     pub apps: BTreeMap<AppKey, App>,
-    /// The masters' export. `None` for masters of 0.2.0.
+    /// The masters' export of the cluster. `None` if the masters run release 0.2.0, which has no
+    /// export.
     pub export: Option<Arc<Export>>,
     /// The app of each task in [`Snapshot::running`].
     owners: Vec<Option<AppKey>>,
@@ -88,7 +90,8 @@ fn read_cluster(session: &mut Session<'_, '_>) -> Result<Given, Failure> {
             let export = export.map_err(|why| failed(format!("the masters' export {why}")))?;
             read_export(export, &Snapshot::default())
         }
-        // Secure masters of 0.2.0 refuse unknown paths instead of returning 404.
+        // In a secure cluster, masters of release 0.2.0 refuse requests for unknown paths instead
+        // of returning 404.
         Err(failure) if [code::MISSING, code::REFUSED].contains(&failure.code) => {
             let paths = ["/state", "/slaves", "/roles"];
             let bodies = paths
@@ -206,7 +209,8 @@ impl Survey {
                     continue;
                 };
                 let task = app.rules.instance(text("role"));
-                // The reservation may be smaller than the current definition.
+                // The current definition may be larger than the actual reservation, so count it
+                // only if it fits on the agent.
                 if free[machine].fits(&task.shape) {
                     let devices = free[machine].usual_devices(&task.shape);
                     free[machine].take(&task.shape, devices);
@@ -222,7 +226,8 @@ impl Survey {
         Ok(())
     }
 
-    /// Returns planner terms that move only the tasks of apps that `may_move` accepts.
+    /// Returns the planner's restrictions: it may move only the tasks of apps for which `may_move`
+    /// returns true.
     pub fn terms(&self, may_move: impl Fn(&App) -> bool) -> Terms {
         let tasks = self.snapshot.running.len();
         let machines = &self.snapshot.machines;

@@ -23,7 +23,7 @@ pub struct Common {
     consent: Consent,
     #[command(flatten)]
     pub of: Scheduler,
-    /// The file that the definition is from.
+    /// The file that the definition was read from.
     #[arg(skip)]
     source: Option<String>,
     /// For a dry run, the definitions that precede this one in its file.
@@ -301,15 +301,16 @@ fn send<T: DeserializeOwned>(
     })
 }
 
-/// Withdraws a "Fits" verdict that did not account for the earlier definitions in the same file.
+/// Removes a "Fits" verdict from the preview, because the capacity check did not account for the
+/// earlier definitions in the same file.
 fn without_verdict(mut planned: Planned) -> Planned {
     let preview = &mut planned.preview;
     if preview.fits == Some(true) {
         preview.fits = None;
         let why = "Cannot tell whether it fits together with the definitions before it: \
                    the master has checked it alone.";
-        // The master's own verdict would contradict this one. It has no field of its own, and
-        // every release starts it with this word.
+        // Remove the master's verdict, which would contradict the message added here. It has no
+        // separate field, but every release starts its sentence with "Fits".
         preview.effects.retain(|effect| !effect.starts_with("Fits"));
         preview.effects.insert(0, why.into());
     }
@@ -335,14 +336,15 @@ fn make(
         let after = json!({ "force": force, "dry_run": true, "earlier": earlier });
         match send(session, change, of, after) {
             Ok(planned) => planned,
-            // A master of 0.2.0 rejects the key `earlier`.
+            // A master of release 0.2.0 rejects the key `earlier`, so retry without it.
             Err(_) => without_verdict(send(session, change, of, alone)?),
         }
     };
     match source {
         _ if !planned.preview.needs_file() => {}
         Some(file) => planned.preview.rehearse[1].clone_from(file),
-        // A single command has no file that could be rehearsed.
+        // The definition was built from the command line, so there is no file to pass to `tepui
+        // rehearse`.
         None => planned.preview.rehearse.clear(),
     }
     if force && !planned.preview.rehearse.is_empty() {

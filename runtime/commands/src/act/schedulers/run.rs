@@ -1,4 +1,4 @@
-//! `tepui run`: a definition from a file, a job that exists, or one command.
+//! `tepui run`: deploys definitions from a file, runs an existing job, or runs a single command.
 
 use super::{Common, DeployFlags, Waiting, deploy, make, report, send, wait};
 use crate::failure::{Failure, code};
@@ -77,7 +77,8 @@ fn run_file(session: &mut Session<'_, '_>, file: &Path, flags: &Flags) -> Result
         })?;
     }
     for (index, change) in changes.iter().enumerate() {
-        // Later definitions may depend on the new version, and a rollback would not undo them.
+        // Stop if this deployment is waiting for a promotion. Later definitions may depend on the
+        // new version, and rolling it back would not undo them.
         if deploy(session, change, &common, flags.deploying)? && index + 1 < changes.len() {
             let text = "the remaining definitions were not deployed: promote, then run the file \
                      again";
@@ -177,7 +178,7 @@ fn new_name(session: &mut Session<'_, '_>) -> Result<String, Failure> {
     })
 }
 
-/// Runs a command as a job of its own, and removes that job afterwards.
+/// Runs a command as a temporary job, and removes the job afterwards.
 fn once(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
     let quoted = |word: &String| format!("'{}'", word.replace('\'', r"'\''"));
     let command = match &flags.words[..] {
@@ -206,7 +207,7 @@ fn once(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
         session.hint(format_args!("{}", session.shown(&done.done)));
         follow(session, &job, &done, &flags.common, flags.deploying.waiting)
     });
-    // After --timeout the run continues, as the flag's help says.
+    // After --timeout, do not delete the job: the flag's help promises that the run continues.
     if ended
         .as_ref()
         .is_err_and(|failure| failure.code == code::TIMEOUT && !failure.message.is_empty())

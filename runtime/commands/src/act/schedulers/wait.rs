@@ -33,7 +33,7 @@ struct Watch {
     end: Option<Moment>,
     progress: String,
     why: String,
-    /// When a reason may be shown next.
+    /// The earliest time at which the next reason for the wait may be printed.
     why_at: Moment,
     /// The apps whose launches were delayed because their tasks kept exiting.
     crashed: BTreeSet<String>,
@@ -96,8 +96,9 @@ impl Watch {
 fn is_outage(failure: &Failure) -> bool {
     match failure.code {
         code::NO_MASTER | code::FAILED => true,
-        // A new leader has no scheduler until the scheduler resubscribes. A missing app or job has
-        // the same code, but is not retried.
+        // Right after an election, the leader reports the scheduler as missing until it
+        // resubscribes. A missing app or job has the same exit code but must not be retried, so
+        // check the message.
         code::MISSING => ["No scheduler of ", "There is no scheduler of "]
             .iter()
             .any(|start| failure.message.starts_with(start)),
@@ -125,7 +126,8 @@ pub fn deployment(
         session.hint(format_args!("{}", session.shown(&text)));
         return Ok(true);
     }
-    // The scheduler stores how a deployment ended only in its apps, and only if it did not succeed.
+    // Read the apps to learn the outcome. The scheduler records a deployment's outcome only in its
+    // apps, and only if it did not succeed.
     let mut apps = Vec::new();
     for name in &done.apps {
         let AppDetail { app, .. } = watch.read(session, &of.path("apps", name))?;
@@ -135,7 +137,8 @@ pub fn deployment(
     // rollback.
     let is_reverted =
         |last: &FailedDeployment| last.deployment_id == *id && last.outcome == "reverted";
-    // All apps of the deployment store the same reason, which identifies the app that failed.
+    // All apps of the deployment store the same reason. Prefer an app that was rolled back, and
+    // then the app that caused the failure.
     apps.sort_by_key(|(_, app)| {
         let failed_deployment = app.progress.failed_deployment.as_ref();
         let is_cause = failed_deployment.is_some_and(|last| last.is_caused_by(&app.id));
@@ -149,7 +152,8 @@ pub fn deployment(
             return Err(outcome(session, of, name, failed_deployment, &mut watch)?);
         }
         let is_replaced = done.version.as_ref().is_some_and(|own| app.version > *own);
-        // The autoscaler may have just raised the instance count.
+        // Check for missing instances only if the count is fixed. The autoscaler may have just
+        // raised it.
         let is_fixed = !app.progress.every_agent && app.progress.autoscale.is_none();
         let is_short = is_fixed && app.progress.serving < app.instances;
         let state = session.shown(&format!("{name}: {}", app.summary()));
@@ -232,7 +236,8 @@ fn until_ended(
         watch.crashed.extend(delayed.map(|app| app.id.clone()));
         let mut apps = one.current.apps.iter();
         let held = apps.find(|app| app.rollout.iter().any(Rollout::needs_promotion));
-        // The canaries of other apps in this step can still fail the deployment.
+        // Keep waiting while other apps in this step are still progressing, because their canaries
+        // can still fail the deployment.
         let is_progressing = one.has_phase("canaries") || one.has_phase("rolling");
         if !is_progressing && let Some(app) = held {
             return Ok(Some(app.id.clone()));

@@ -50,7 +50,7 @@ fn scale(
     app: &str,
     instances: u32,
 ) -> Result<(), Failure> {
-    // The deployment from this command's previous step may still be running.
+    // Use `force`, because the deployment from this command's previous step may still be running.
     let path = format!("{}?force=true", app_path(app));
     let change = json!({ "instances": instances });
     service.call(session, "PUT", &path, &change).map(drop)
@@ -66,7 +66,8 @@ impl Volume {
         matches!(&*self.state, "creating" | "spare")
     }
 
-    /// Whether the volume has data but no instance. States added by later releases count as `kept`.
+    /// Whether the volume has data but is not attached to an instance. Unknown states, which later
+    /// releases may add, count as `kept`.
     fn is_kept(&self) -> bool {
         !self.is_attached() && !self.is_spare()
     }
@@ -77,7 +78,8 @@ impl Volume {
 fn retention(listed: &Value) -> String {
     let days = listed["keepSeconds"].as_u64().unwrap_or(0) / DAY_SECONDS;
     let time = counted(days.max(1) as usize, "days");
-    // A scheduler that lacks this field always deletes kept volumes early.
+    // An older scheduler lacks this field, and always deletes retained volumes early when their
+    // space is needed.
     let exception = match listed["reclaimsEarly"].as_bool() {
         Some(false) => "",
         Some(true) | None => ", but is deleted earlier if an app needs its disk space",
@@ -171,8 +173,8 @@ impl<'c> Changer<'c, '_, '_> {
         self.call("DELETE", &path, &Value::Null).map(drop)
     }
 
-    /// Attaches volumes to an app. Nothing is wiped after a failure, because the scheduler may have
-    /// applied the change.
+    /// Attaches volumes to an app. If the request fails, the volumes are not wiped, because the
+    /// scheduler may have applied it anyway.
     fn attach(
         &mut self,
         volumes: &[&str],

@@ -161,7 +161,8 @@ impl Volume {
             let Some(used) = path.used_mib else {
                 return String::from("-");
             };
-            // An agent's numbers are not trusted, and their sum must not overflow.
+            // Clamp the value, because an agent's numbers are untrusted and their sum must not
+            // overflow.
             let used = used.min(u32::MAX.into()) as i64;
             sum += used;
             percent = percent.max(used * 100 / i64::from(path.size_mib.max(1)));

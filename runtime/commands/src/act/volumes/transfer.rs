@@ -110,8 +110,8 @@ impl Endpoint {
     {
         let sending = async {
             let wire = tepui_http::secure::connect(&self.address, &Expect::Agent).await?;
-            // The agent responds only once all data is on disk, so rely on TCP timeouts to detect a
-            // lost host.
+            // The agent responds only after all data is on disk, which can take very long. Rely on
+            // TCP timeouts, not a response timeout, to detect a lost host.
             let _ = TcpTimeouts::HTTP.apply(wire.tcp());
             let request = Request::builder().method(method).uri(&self.path);
             let request = request.body(body).map_err(io::Error::other)?;
@@ -164,7 +164,8 @@ impl Endpoint {
         let get = async || self.send("GET", Empty::new()).await;
         let mut body = self.settled(get).await?;
         let mut size = 0;
-        // An archive ends with zeros. After a failure, the agent sends a zero and the reason.
+        // A complete archive ends with zero bytes. If the agent fails midway, it sends a zero byte
+        // followed by an error message, so collect whatever follows the last zero.
         let mut reason = Vec::new();
         let stalled = |_| self.broken("the agent stopped sending data");
         while let Some(frame) = timeout(STALL, body.frame()).await.map_err(stalled)? {
@@ -218,7 +219,8 @@ impl Endpoint {
 pub fn check_archive(path: &Path) -> Result<(), Failure> {
     let shown = path.display();
     let cannot_read = |error| unreadable(path, &error);
-    // Require a regular file, because it is reread if the agent is not ready.
+    // Require a regular file, not a pipe, because the upload rereads it if the agent is not ready
+    // yet.
     if !path.metadata().map_err(cannot_read)?.is_file() {
         return Err(failed(format!("{shown} is not a regular file")));
     }
@@ -292,7 +294,7 @@ pub fn save(
         .parent()
         .filter(|directory| *directory != Path::new(""))
         .unwrap_or(Path::new("."));
-    // Without a handler, Ctrl-C would leave the incomplete file.
+    // Catch signals, so that Ctrl-C does not leave an incomplete file behind.
     let mut signals = service
         .runtime
         .block_on(async { EndSignals::listen() })

@@ -26,8 +26,8 @@ fn nullable<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(
     Option::deserialize(from).map(Option::unwrap_or_default)
 }
 
-/// An app as the API lists it. Its tasks can be many, so they do not become a tree of
-/// values.
+/// An app as the API lists it. An app can have many tasks, so they are parsed into structs instead
+/// of generic JSON values.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct ListedApp {
@@ -39,7 +39,7 @@ struct ListedApp {
     definition: Map<String, Value>,
 }
 
-/// An app with its definition read.
+/// An app whose definition has been parsed.
 struct Application {
     id: String,
     shown: Shown,
@@ -199,15 +199,15 @@ impl Application {
 }
 
 impl ListedTask {
-    /// Marathon lists no state before its version 1.
+    /// Whether the task is running. Marathon before 1.0 reports no task state.
     fn is_running(&self) -> bool {
         let state = self.state.as_deref();
         state.map_or(self.started_at.is_some(), |state| state == "TASK_RUNNING")
     }
 
-    /// Whether the task should receive traffic. It has no health results before its first check,
-    /// but also after a failover, and after a deployment added the app's first check. The last two
-    /// cases must not take it out of service.
+    /// Whether the task should receive traffic. A task has no health results in three cases: before
+    /// its first check, after a scheduler failover, and after a deployment added the app's first
+    /// check. The last two cases must not take the task out of service.
     fn is_healthy(&self, app: &Application, was_healthy: bool) -> bool {
         let results = || self.health_check_results.iter().flatten();
         if results().any(|result| !result.alive && result.last_failure.is_some()) {
@@ -219,7 +219,8 @@ impl ListedTask {
         passed >= app.shown.app.health_checks.len() || was_healthy || is_older
     }
 
-    /// A task of an older version may have fewer ports than are declared.
+    /// The task's ports. A task that runs an older version of the app may have fewer ports than the
+    /// app now declares.
     fn ports(&self, declared: &[DeclaredPort]) -> Vec<Port> {
         let mut host_ports = self.ports.iter().copied();
         let port = |declared: &DeclaredPort| {

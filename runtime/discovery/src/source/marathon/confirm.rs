@@ -1,5 +1,6 @@
-//! Reports to `tepui service` which tasks a load balancer has removed. Their kills wait for that.
-//! The same request carries the traffic.
+//! Reports to `tepui service` which tasks a load balancer has removed from its configuration. The
+//! scheduler waits for this report before it kills those tasks. The same request also carries the
+//! traffic measurements.
 
 use crate::catalog::Catalog;
 use crate::source::client::{Server, with_probe_timeout};
@@ -68,7 +69,7 @@ pub async fn send_all(
                 Ok(status) if status.is_success() => was_refused = false,
                 Ok(StatusCode::SERVICE_UNAVAILABLE) | Err(_) => pause = RETRY,
                 Ok(_) if was_refused => {}
-                // Marathon does not have this path.
+                // This happens with the real Marathon, which lacks this endpoint.
                 Ok(status) => {
                     was_refused = true;
                     tracing::warn!(

@@ -15,9 +15,10 @@ const TYPES: [&str; 9] = [
     "pod_updated_event",
     "pod_deleted_event",
 ];
-/// If more apps have changed, all are read.
+/// If more than this many apps have changed, all apps are read again.
 const APPS_MAX: usize = 1_000;
-/// The rest of a longer line is skipped, and all apps are read.
+/// The maximum length of a line in the stream. The rest of a longer line is skipped, and all apps
+/// are read again.
 const LINE_BYTES_MAX: usize = 1 << 20;
 
 pub fn path() -> String {
@@ -38,7 +39,8 @@ impl Default for Changes {
 }
 
 impl Changes {
-    /// The changed apps, unless one request for all `count` apps is faster.
+    /// The IDs of the changed apps. `None` if so many of the `count` apps have changed that one
+    /// request for all of them is faster.
     pub fn few_of(self, count: usize) -> Option<BTreeSet<String>> {
         match self {
             Changes::Apps(ids) if ids.len() <= (count / 10).max(16) => Some(ids),
@@ -49,7 +51,7 @@ impl Changes {
     /// Returns whether the event is of interest.
     fn add(&mut self, data: &[u8]) -> bool {
         let event: Value = serde_json::from_slice(data).unwrap_or_default();
-        // Older servers ignore the filter.
+        // Check the event type here too, because older servers ignore the filter in the request.
         if (event["eventType"].as_str()).is_some_and(|name| !TYPES.contains(&name)) {
             return false;
         }

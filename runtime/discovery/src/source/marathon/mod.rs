@@ -57,7 +57,8 @@ async fn subscribe(
     apps: &mut Apps,
     publish: &mut impl FnMut(Catalog),
 ) -> Result<Infallible, String> {
-    // The stream is opened before the first reading, so that no change lies between the two.
+    // Open the event stream before reading the apps for the first time, so that no change in
+    // between is missed.
     let path = events::path();
     let stream = client.send(server, &path, "text/event-stream", None);
     let stream = successful(stream.await?)?;
@@ -76,7 +77,8 @@ async fn subscribe(
             }
             update(client, server, apps, changed).await?;
             publish(apps.catalog());
-            // The server spends at most half of its time on this client.
+            // Pause at least as long as the update took, so that the server spends at most half of
+            // its time on this client.
             sleep(PAUSE.max(start.elapsed())).await;
             let _ = timeout_at(all_at, notify.notified()).await;
         }

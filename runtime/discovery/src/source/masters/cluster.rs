@@ -18,8 +18,8 @@ pub struct Cluster {
     /// The name of each framework, and the address of its scheduler.
     frameworks: BTreeMap<String, (String, Option<Endpoint>)>,
     tasks: BTreeMap<Key, Entry>,
-    /// Agents that have not registered with the new leader yet. It has no record of their tasks, so
-    /// those of the earlier leader are kept.
+    /// Agents that have not registered with the new leader yet. That leader has no record of their
+    /// tasks, so the tasks that the previous leader reported are kept.
     recovering: BTreeSet<String>,
     is_incomplete: bool,
 }
@@ -32,7 +32,7 @@ impl Cluster {
         }
     }
 
-    /// Whether something has happened that only a new subscription describes fully.
+    /// Whether the events have left gaps in the state, which only a new subscription can fill.
     pub fn is_incomplete(&self) -> bool {
         self.is_incomplete
     }
@@ -107,7 +107,8 @@ impl Cluster {
             .as_deref()
             .and_then(Endpoint::parse)
             .filter(|endpoint| !matches!(&*endpoint.host, "" | "0.0.0.0" | "::"));
-        // Tasks that ended while no master led cause no event.
+        // When a recovering agent returns, read the whole state again: there are no events for its
+        // tasks that ended while there was no leader.
         self.is_incomplete |= self.recovering.remove(&id);
         self.agents.insert(id, bound.unwrap_or(named));
         Some(())
@@ -145,7 +146,8 @@ impl Cluster {
             return self.tasks.remove(&key).map(drop);
         }
         let Some(entry) = self.tasks.get_mut(&key) else {
-            // The task was unreachable and is back. An update lacks its description.
+            // The task was unreachable and has returned. The update lacks the task's description,
+            // so the whole state must be read again.
             self.is_incomplete = true;
             return None;
         };

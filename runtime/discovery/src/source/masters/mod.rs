@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep_until};
 
 /// Events within this time are published together.
 const BATCH: Duration = Duration::from_millis(10);
-/// If the events do not suffice, the whole state is read again after this time.
+/// The delay before the whole state is read again, when the events have left it incomplete.
 const RESUBSCRIBE: Duration = Duration::from_secs(1);
 
 /// Follows the leader that `server` names. Returns `Ok` if the caller should subscribe again.
@@ -68,7 +68,8 @@ async fn subscribe(
             () = due(publish_at), if publish_at.is_some() => {
                 let start = Instant::now();
                 publish(cluster.catalog(server.endpoint()));
-                // In a large cluster, at least half of the time is left for reading events.
+                // Batch events for at least as long as publishing took, so that even in a large
+                // cluster half of the time is left for reading events.
                 (publish_at, batch) = (None, BATCH.max(start.elapsed()));
             }
             () = due(end_at), if end_at.is_some() => return Ok(()),

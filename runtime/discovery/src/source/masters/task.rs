@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tepui_mesos::v1;
 use tepui_workload::SERVICE_PORT_LABEL;
 
-/// A task may have thousands of ports as resources. Only this many get names.
+/// A task may have thousands of ports as resources. Only this many of them get DNS names.
 const PORTS_MAX: usize = 128;
 
 pub(super) struct Entry {
@@ -83,7 +83,8 @@ fn ports(task: &v1::Task) -> Vec<(Port, ServicePort)> {
             is_http: false,
         };
         match ports.last_mut() {
-            // A port with two protocols is listed twice, but labels count it once.
+            // Merge the two entries of a port that has two protocols, because the port indexes in
+            // labels count it once.
             Some((last, _)) if last.number == number && last.name == port.name => {
                 last.is_tcp |= port.is_tcp;
                 last.is_udp |= port.is_udp;

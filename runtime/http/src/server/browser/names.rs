@@ -112,9 +112,9 @@ impl Names {
         self.allowed.extend_from_slice(hosts);
     }
 
-    /// Whether `called` can be a name of this node. Addresses, names without a dot and names that
-    /// the public DNS does not resolve are always accepted, because a foreign page cannot use them
-    /// for DNS rebinding.
+    /// Whether `called`, the host that a request was addressed to, is accepted as a name of this
+    /// node. IP addresses, names without a dot and names that the public DNS does not resolve are
+    /// always accepted, because a foreign page cannot use them for DNS rebinding.
     #[must_use]
     pub fn is_own(&self, called: &Authority) -> bool {
         let host = called.host.as_str();

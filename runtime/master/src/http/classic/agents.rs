@@ -171,8 +171,8 @@ impl Serialize for Recovered<'_> {
     }
 }
 
-/// Reserved resources by role. If the flag is set, each resource has all its fields, otherwise only
-/// amounts are shown.
+/// Reserved resources by role. If the `bool` is true, each resource is shown with all its fields,
+/// otherwise only amounts are shown.
 struct ByRole<'a>(&'a Resources, bool);
 
 impl Serialize for ByRole<'_> {

@@ -15,7 +15,7 @@ use tepui_node::http::{download, ending};
 /// The virtual path under which Mesos' tools read the log.
 pub const LOG: &str = "/master/log";
 
-/// Reads the log file on a separate thread, if that is what `path` names.
+/// Reads the log file on a separate thread, if `path` is the log's virtual path.
 async fn with_log<T: Send + 'static>(
     master: &MasterHttp,
     path: &str,

@@ -55,8 +55,8 @@ pub async fn for_prometheus(State(master): State<MasterHttp>, caller: Caller) ->
     }
 }
 
-/// How many agents are read between two inputs of the node. If all were read at once, a scrape
-/// would delay the inputs of a large cluster's leader.
+/// How many agents are read in one batch. The node handles no inputs during a batch, so reading all
+/// agents at once would stall the leader of a large cluster on every scrape.
 const AGENTS_AT_ONCE: usize = 1_024;
 
 /// The node's figures from which the metrics are computed.
@@ -111,7 +111,8 @@ async fn in_parts<T: Default + Send + 'static>(
     }
 }
 
-/// The next few entries after that of the agent `after`, or the first ones if it is `None`.
+/// The next batch of entries: those that follow the agent `after`, or the first batch if `after` is
+/// `None`.
 fn next<'a, V>(
     agents: &'a BTreeMap<AgentId, V>,
     after: Option<&AgentId>,
@@ -129,7 +130,7 @@ fn add_agents(
     let leading = node.leading()?;
     let registry = node.registry();
     let mut last = None;
-    // Every registered agent is admitted in the registry.
+    // Iterating over the registry's admitted agents covers all registered agents.
     for (id, _) in next(registry.admitted(), after) {
         last = Some(id);
         let Some(agent) = leading.known_agent(id) else {
@@ -191,8 +192,9 @@ async fn registry_bytes(master: &MasterHttp, version: u64) -> Option<usize> {
     Some(bytes)
 }
 
-/// Adds the size of the next few entries. `stored` returns the part of an entry that the registry
-/// stores: descriptions of agents contain the agent's id already.
+/// Adds the encoded size of the next batch of entries to `sum`. `stored` selects the part of an
+/// entry that the registry stores, which need not include the key: an agent's description already
+/// contains its ID.
 fn add_bytes<'a, V, S: Serialize>(
     agents: &'a BTreeMap<AgentId, V>,
     after: Option<&AgentId>,
@@ -207,20 +209,20 @@ fn add_bytes<'a, V, S: Serialize>(
     last.cloned()
 }
 
-/// Every metric by its name. `None` when the node has ended.
+/// All metrics by name. `None` if the node has stopped.
 pub async fn all(master: &MasterHttp, caller: &Caller) -> Option<BTreeMap<String, f64>> {
     let mut seen = master.node.inspect(see).await?;
     seen.agents = in_parts(master, add_agents).await?;
     let leads = |node: &MasterNode| node.leading().is_some();
     if seen.elected && !master.node.inspect(leads).await? {
-        // This master stopped leading meanwhile, so some of the agents are missing. Read its state
-        // again, as that of a follower.
+        // This master lost the leadership while the agents were read, so the list is incomplete.
+        // Read its state again, now as a follower.
         seen = master.node.inspect(see).await?;
     }
     seen.registry_bytes = registry_bytes(master, seen.registry_version).await?;
     let rights = caller.rights();
-    // Monitoring systems have this verb and see all metrics. Other callers get only the metrics of
-    // what they may view.
+    // Callers with the `Metrics` permission, such as monitoring systems, see all metrics. Other
+    // callers get only the metrics of objects that they may view.
     if !rights.may.contains(&Verb::Metrics) && !rights.sees_all() {
         seen.frameworks
             .retain(|one| visible::framework(rights, &one.info));

@@ -1,5 +1,5 @@
-//! The classic endpoints of a master: pages for people and tools, and forms for operators, each
-//! with and without the prefix that Mesos' masters have.
+//! The classic endpoints of a master, which predate the v1 API: pages for people and tools, and
+//! forms for operators. Each is served with and without Mesos' `/master` prefix.
 
 pub mod agents;
 pub mod files;
@@ -134,8 +134,8 @@ async fn flags(State(master): State<MasterHttp>, asked: Parameters) -> Response 
     )
 }
 
-/// Refuses a libprocess message that came with TLS, or after another request on its connection.
-/// The sender does not read the answer, so the reason is logged too.
+/// Rejects a libprocess message that arrived over TLS, or after an ordinary HTTP request on the
+/// same connection. The sender does not read the response, so the reason is logged too.
 async fn libprocess_message(Path(message): Path<String>) -> Response {
     tracing::warn!("refused the libprocess message mesos.{message}: {NOT_SERVED}");
     text(StatusCode::BAD_REQUEST, NOT_SERVED)
@@ -145,15 +145,15 @@ async fn redirect(State(master): State<MasterHttp>) -> Response {
     master.redirect().await
 }
 
-/// Returns how much more than usual is logged. With `level` and `duration` in the query, sets this
-/// level for this duration instead.
+/// Returns the current verbosity level, by which logging is raised above the usual level. If the
+/// query has `level` and `duration`, sets that level for that duration instead.
 async fn logging(State(master): State<MasterHttp>, method: Method, asked: Parameters) -> Response {
     let bad = |message: &str| text(StatusCode::BAD_REQUEST, message);
     let (level, duration) = match (asked.get("level"), asked.get("duration")) {
         (None, None) => return text(StatusCode::OK, format!("{}\n", master.logging.level())),
         (None, Some(_)) => return bad("Expecting 'level=value' in query.\n"),
         (Some(_), None) => return bad("Expecting 'duration=value' in query.\n"),
-        // A GET must not change anything, because any web page can cause one.
+        // A GET must not change anything, because any web page can make a browser send a GET.
         (Some(_), Some(_)) if method == Method::GET => {
             return method_not_allowed(&method, &["POST"]);
         }

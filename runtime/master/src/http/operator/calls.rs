@@ -15,10 +15,10 @@ use tepui_mesos::v1::master::{Call, call::Type};
 use tepui_mesos::v1::quota::{QuotaConfig as WireQuota, QuotaRequest};
 use tepui_mesos::v1::{self, value};
 
-/// Checks that a call contains the part that belongs to its type.
+/// Checks that a call has a type, and contains the field with the arguments for that type.
 ///
 /// # Errors
-/// If the type or the part is missing.
+/// If the type or that field is missing.
 pub fn check(call: &Call) -> Result<Type, Refusal> {
     let missing = |name: &str| {
         let text = format!("Failed to validate master::Call: Expecting '{name}' to be present");
@@ -27,7 +27,7 @@ pub fn check(call: &Call) -> Result<Type, Refusal> {
     let Some(kind) = call.r#type else {
         return missing("type");
     };
-    // The part has the same name as the type, in lower case.
+    // The field with the arguments has the same name as the type, in lower case.
     let name = kind.name().to_lowercase();
     let part = call.fields().iter().find(|field| field.name == name);
     let absent = |number| call.field(number).is_none_or(Field::is_absent);

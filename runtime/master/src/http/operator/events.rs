@@ -27,14 +27,15 @@ use tepui_mesos::v1::master::{Event, event};
 use tepui_node::driver::Clock;
 use tokio::sync::{Notify, mpsc};
 
-/// How many events wait to be encoded. If there are more, all listeners are disconnected, because
-/// they have missed some.
+/// The maximum number of events that wait to be encoded. If the queue overflows, all listeners are
+/// disconnected, because they would miss events.
 const WAITING_MAX: usize = 1 << 16;
 
 /// The maximum number of listeners, as in Mesos.
 pub const LISTENERS_MAX: usize = 1_000;
 
-/// How many records wait for one listener before it is disconnected.
+/// The maximum number of records queued for one listener. A listener that exceeds it is
+/// disconnected.
 pub const RECORDS_MAX: usize = 1 << 14;
 
 /// The listeners, and the queue of events for them.
@@ -111,16 +112,18 @@ impl Events {
     #[must_use]
     pub fn slot(&self) -> Option<Slot> {
         let taken = self.0.listeners.fetch_add(1, Ordering::AcqRel);
-        // If the limit is exceeded, dropping this undoes the count.
+        // Create the slot before checking the limit: if the limit is exceeded, dropping the slot
+        // decrements the count again.
         let slot = Slot(self.clone());
         (taken < LISTENERS_MAX).then_some(slot)
     }
 
-    /// Adds a listener for all later events. This must be called between two inputs of the node, so
-    /// that a snapshot of that moment and the events after it fit together.
+    /// Adds a listener for all later events. Call this between two inputs of the node, so that
+    /// there is no gap or overlap between a snapshot taken at that moment and the events that
+    /// follow.
     pub fn join(&self, listener: Listener) {
-        // If the last listener left while an input was handled, notices of that input remain. They
-        // are older than this listener.
+        // Discard stale notices, which predate this listener. They remain if the last listener left
+        // while the node was handling an input.
         self.0.noticed.lock().clear();
         let is_limited = listener.limited.is_some();
         self.0.is_filtered.fetch_or(is_limited, Ordering::Relaxed);
@@ -145,7 +148,7 @@ impl Events {
         }
         let mut noticed = self.0.noticed.lock();
         let Some(leading) = node.leading() else {
-            // The listeners subscribed to this leader. End their streams; they must subscribe to
+            // This master no longer leads. Close the listeners' streams, so that they subscribe to
             // the next leader.
             noticed.clear();
             self.close();
@@ -280,9 +283,10 @@ fn subject(leading: &Leading, happened: &ClusterEvent) -> Option<Subject> {
     Some((leading.framework_info(id)?, task))
 }
 
-/// The status to send when a task enters `state`: the latest one with this state, from the agent or
-/// the master. If there is none and no `reason` is given, the agent's update was about an older
-/// state, and the newest status is returned. Otherwise `None`.
+/// The status to report when a task enters `state`: the task's newest status with that state,
+/// whether from the agent or the master. If the task has no such status and `reason` is `None`, the
+/// agent's update was about an older state, and the task's newest status is returned. In all other
+/// cases the result is `None`.
 fn reported_status(
     known: Option<&KnownTask>,
     state: TaskState,
@@ -318,8 +322,8 @@ async fn write(mut items: mpsc::Receiver<Item>) {
     while let Some(item) = items.recv().await {
         match item {
             Item::Joined(listener) => {
-                // Remove listeners that have disconnected. Without events, this is not noticed
-                // anywhere else.
+                // Remove listeners that have disconnected. While there are no events, nothing else
+                // would notice them.
                 listeners.retain(|listener| !listener.records.is_closed());
                 listeners.push(listener);
             }

@@ -52,7 +52,7 @@ use tepui_node::http::{body, ending, process};
 /// How long a call's body may take to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The v1 operator API, under each of its names.
+/// The v1 operator API, under each of its paths.
 pub fn router(master: MasterHttp) -> Routes {
     let mut router = Routes::new();
     for prefix in ["", "/master"] {

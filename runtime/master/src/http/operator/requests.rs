@@ -78,7 +78,7 @@ pub struct PendingRequest<T = Outcome> {
 }
 
 impl<T> PendingRequest<T> {
-    /// The answer. `None` if the node ended before it answered.
+    /// Waits for the answer. `None` if the node stopped before it answered.
     pub async fn answered(&mut self) -> Option<T> {
         (&mut self.answered).await.ok()
     }

@@ -13,8 +13,9 @@ use tepui_mesos::v1::master::call::Type;
 use tepui_node::access::Caller;
 use tepui_node::access::objects::{Owner, roles_of};
 
-/// The permission that a call requires. `None` for a change: [`MasterHttp::authorize`] checks its
-/// objects. Views of roles, frameworks and tasks are filtered afterwards.
+/// The permission that a call requires. `None` for a call that changes something:
+/// [`MasterHttp::authorize`] checks the objects that such a call affects. Responses that list
+/// roles, frameworks or tasks are filtered afterwards.
 pub const fn of_call(kind: Type) -> Option<(Action, Object<'static>)> {
     let action = match kind {
         Type::GetMetrics => return Some((Action::GetEndpoints, Object::endpoint(METRICS))),
@@ -172,7 +173,8 @@ fn each(caller: &Caller, action: Action, mut objects: Vec<Object<'_>>) -> Decisi
 fn of_operation(caller: &Caller, operation: &ResourceOperation) -> Decision {
     let (action, resources) = Action::of_operation(operation);
     let objects = match operation {
-        // This can replace every reservation of the source, not only the last one.
+        // A reserve operation with a `source` can replace all of the source's reservations, not
+        // only the last one. So it requires permission to unreserve each of them.
         ResourceOperation::Reserve { source, .. } if !source.is_empty() => {
             let replaced = reservations(source);
             if !replaced.is_empty() {
@@ -182,7 +184,8 @@ fn of_operation(caller: &Caller, operation: &ResourceOperation) -> Decision {
         }
         _ => Vec::from_iter(resources.iter().map(|item| Object::resource(action, item))),
     };
-    // ACLs use the principal in a reservation or volume to decide who may undo the operation.
+    // Only administrators may name another principal in a reservation or volume, because ACLs use
+    // that principal to decide who may undo the operation.
     let signs = matches!(action, Action::ReserveResources | Action::CreateVolumes);
     let is_foreign = |one: &&Object<'_>| one.principal.is_some() && one.principal != caller.name();
     match objects.iter().find(is_foreign) {

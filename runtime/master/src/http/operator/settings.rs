@@ -40,7 +40,7 @@ pub fn machine_to_v1(id: &MachineId) -> v1::MachineId {
     }
 }
 
-/// See [`machine_to_v1`].
+/// The inverse of [`machine_to_v1`].
 #[must_use]
 pub fn machine_to_core(id: &v1::MachineId) -> MachineId {
     MachineId {

@@ -56,7 +56,8 @@ pub struct SchedulerHttp {
     pub leader: Leader,
     /// The subscriptions.
     pub streams: Streams,
-    /// Assigns peers to the subscriptions, from the same sequence as those of our own connections.
+    /// Assigns a peer ID to each subscription, from the same sequence as the IDs of native
+    /// connections.
     pub names: InboundNames,
     /// Reads the bodies of calls.
     pub bodies: Bodies,
@@ -108,7 +109,8 @@ async fn read(
     }
     let accept = None;
     let headers = media_headers(&parts.headers);
-    // Only some calls have an answer. `Accept` is checked later, and only for these.
+    // Ignore `Accept` for now. Only some calls have a response body, and the header is checked
+    // later for those.
     let media = media::negotiate(Headers { accept, ..headers });
     let codec = media.map_err(IntoAnswer::into_answer)?.request;
     let body = bodies.read(body, BODY_TIMEOUT).await?;
@@ -207,9 +209,9 @@ impl SchedulerHttp {
         Some(self.guard.watch(peer, Kind::Scheduler, caller, proof))
     }
 
-    /// Closes a subscription when its caller's credential becomes invalid. The gate would close it
-    /// at any change of permissions, and a framework without a failover timeout would lose its
-    /// tasks.
+    /// Closes a subscription when its caller's credential becomes invalid. This replaces the gate's
+    /// own watcher, which would close the stream on any change of permissions. A framework without
+    /// a failover timeout would then lose its tasks.
     async fn watch(self, peer: Peer, admitted: Admitted) {
         let message = admitted.follow(&self.node).await;
         self.streams
@@ -264,8 +266,8 @@ impl SchedulerHttp {
         }
     }
 
-    /// Sends a call to the core and waits for the answer. `None` if the subscription or the node
-    /// ended before.
+    /// Sends a call to the core and waits for the answer. `None` if the subscription is closed or
+    /// the node stops first.
     async fn ask(
         &self,
         peer: Peer,

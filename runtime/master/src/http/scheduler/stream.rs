@@ -35,7 +35,7 @@ impl Drop for SubscriptionGuard {
         }
         let peer = self.peer;
         let node = self.node.clone();
-        // Without a runtime, the process is ending, and the core with it.
+        // If there is no runtime, the process is exiting, so the core need not be notified.
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn(async move { node.input(Input::Disconnected { peer }).await });
         }

@@ -1,8 +1,8 @@
-//! The subscriptions of schedulers over HTTP. The node's loop and the handlers of calls share them.
+//! The subscriptions of schedulers over HTTP, shared by the node's loop and the handlers of calls.
 //!
-//! The loop puts events into a queue for each stream and never waits. The total weight of the
-//! events in a queue is limited. A client that falls further behind is disconnected, so that a slow
-//! reader costs others neither time nor memory.
+//! The loop puts events into a queue for each stream and never waits. Each event has a weight, its
+//! approximate size in memory, and the total weight in a queue is limited. A client that falls
+//! further behind is disconnected, so that a slow reader costs others neither time nor memory.
 
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
@@ -81,7 +81,7 @@ struct Stream {
     hangup: Option<Hangup>,
     stream_id: String,
     framework_id: Option<FrameworkId>,
-    /// The principal that has opened the stream, if it needed one.
+    /// The principal that opened the stream. `None` if no authentication was required.
     principal: Option<String>,
     waiting: BTreeMap<CallId, Waiting>,
 }
@@ -255,7 +255,8 @@ impl Streams {
                     let _ = answer.send(result);
                 }
             }
-            // HTTP clients receive heartbeat events instead, at the interval that Mesos uses.
+            // These are for native connections only. Instead of `Alive`, HTTP clients receive
+            // heartbeat events, at the interval that Mesos uses.
             ToScheduler::Alive { .. } | ToScheduler::Replicated(_) => {}
             ToScheduler::Event(event) => {
                 if let Event::Subscribed { framework_id, .. } = &event {
@@ -271,7 +272,8 @@ impl Streams {
         None
     }
 
-    /// Ends the stream after the events in its queue. Its end is not reported to the core any more.
+    /// Closes the stream once its queued events have been sent. The core is not notified when the
+    /// client then disconnects.
     pub fn close(&self, peer: Peer) {
         self.table().remove(peer);
     }
@@ -301,7 +303,8 @@ fn push(stream: &mut Stream, event: Event, bytes_max: usize) {
     }
 }
 
-/// The approximate memory that an event needs while it waits. Shared parts count in full.
+/// The approximate memory, in bytes, that a queued event uses. Data that it shares with other
+/// events is counted in full.
 fn weight(event: &Event) -> usize {
     /// The size of a status or an offer with strings of typical length.
     const USUAL: usize = 256;

@@ -1,5 +1,5 @@
-//! Finds out why no master leads. Only a leader has contact with all masters, so without one each
-//! master requests `/version` from the others.
+//! Finds out why there is no leader. Only a leader is in contact with all masters, so while there
+//! is none, each master requests `/version` from the others to see which of them are up.
 
 use super::mirror::copy;
 use super::releases;
@@ -53,7 +53,7 @@ pub async fn watch(master: MasterHttp) {
     }
 }
 
-/// Repeats the requests until the node has ended.
+/// Queries the other masters in rounds, until the node stops.
 async fn survey(master: &MasterHttp) {
     sleep(FIRST_PAUSE).await;
     let mut logged = String::new();
@@ -85,7 +85,8 @@ fn add(answers: &[(Arc<str>, Release)], cluster: &mut Cluster) {
     }
 }
 
-/// The leader. Waits for a moment if there is none, unless too few masters answer to elect one.
+/// Returns the current leader. If there is none, waits briefly for an election, unless too few
+/// masters respond for an election to succeed.
 pub(super) async fn leader_soon(master: &MasterHttp) -> LeaderView {
     let mut leader = master.leader.subscribe();
     let mut survey = master.absence.0.subscribe();
@@ -98,7 +99,7 @@ pub(super) async fn leader_soon(master: &MasterHttp) -> LeaderView {
     master.leader.view()
 }
 
-/// What is known about the cluster while no master leads. `None` if the node has ended.
+/// What is known about the cluster while there is no leader. `None` if the node has stopped.
 pub(super) async fn cluster(master: &MasterHttp) -> Option<Cluster> {
     let mut cluster = master.node.inspect(copy::without_leader).await?;
     add(&master.absence.0.borrow().answers, &mut cluster);

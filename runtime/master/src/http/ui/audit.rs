@@ -32,7 +32,8 @@ pub(super) fn is_authenticated(head: &Parts) -> bool {
     !(caller.is_open() || is_master && head.headers.contains_key(PASSED_ON))
 }
 
-/// Who sent a request. In an insecure cluster, a client can claim any name and address.
+/// The name and address of the client that sent a request. In an insecure cluster, a client can
+/// claim any name and address.
 #[must_use]
 pub fn caller(head: &Parts) -> Caller {
     if is_authenticated(head) {

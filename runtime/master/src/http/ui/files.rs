@@ -1,7 +1,7 @@
 //! Sandbox files. The master reads them from agents, because browsers often cannot reach agents.
 //!
-//! The master forwards the caller's identity. With a master's own permissions, a symlink that a
-//! task created could lead into any sandbox of its agent.
+//! The master forwards the caller's identity to the agent. If it used its own permissions instead,
+//! a task could create a symlink that exposes any other sandbox on its agent.
 
 use super::mirror::Mirror;
 use axum::body::Body;
@@ -42,7 +42,7 @@ struct Browsed {
 struct Read {
     data: String,
     offset: u64,
-    /// Only set if output at the requested offset is no longer kept.
+    /// The file's size. Set only if the output at the requested offset is no longer stored.
     size: Option<u64>,
 }
 

@@ -20,10 +20,11 @@ use tepui_node::http::client;
 /// How long the leader may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long the rest of an answer of known length may take once another master leads.
+/// After the leader has changed, how long the previous leader may take to finish a response of
+/// known length.
 const REST_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The headers that the leader needs.
+/// The request headers that are forwarded to the leader.
 const KEPT: [HeaderName; 5] = [
     header::ACCEPT,
     header::AUTHORIZATION,
@@ -42,8 +43,8 @@ fn unavailable(why: String) -> Response {
 }
 
 /// Like [`pass_on`], for a caller that this master has authenticated. In a secure cluster the
-/// leader then sees only this host's certificate. If the leader rejects it, the caller can try
-/// another master.
+/// leader then authenticates only this host's certificate. If the leader rejects that certificate,
+/// the response tells the caller to try another master.
 pub async fn pass_on_authenticated(
     view: &Leader,
     leader: &MasterInfo,

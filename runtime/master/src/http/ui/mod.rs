@@ -64,7 +64,8 @@ const ANONYMOUS_BYTES_MAX: usize = 8 << 10;
 /// How long a request's body may take to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a request waits for the successor of a leading master or scheduler that did not answer.
+/// If the leading master or scheduler instance does not respond, a request waits this long for a
+/// new leader.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The pause before a request to a scheduler is retried.
@@ -80,7 +81,7 @@ const WITHOUT_LEADER: [&str; 3] = [
 /// The paths that show the failover capacity.
 const OVERVIEWS: [&str; 4] = ["/ui", "/ui/overview", "/tepui/v1", "/tepui/v1/overview"];
 
-/// How many rounds of IO rendering one response may request.
+/// The maximum number of rounds of IO that the renderer may request for one response.
 const NEEDS_MAX: usize = 5;
 
 /// All routes of the web UI.
@@ -362,7 +363,8 @@ async fn lead_once(
             }
             Need::Act(act) => Given::Acted(perform_detached(master, asked, act, turn.take()).await),
             Need::Calls(calls) => {
-                // A slow scheduler must not hold up changes of the cluster.
+                // Release the lock on operators' changes first, so that a slow scheduler does not
+                // block other changes.
                 drop(turn.take());
                 replies.extend(schedulers::call(&master.mirror, asked, calls).await);
                 Given::Replies(replies.clone())
@@ -412,7 +414,7 @@ async fn bring_up_to_date(master: &MasterHttp, asked: &UiRequest, is_change: boo
     }
 }
 
-/// Shows the masters while none leads.
+/// Renders the response for a cluster without a leader, which shows the state of the masters.
 async fn without_leader(master: &MasterHttp, asked: &UiRequest) -> Response {
     let Some(cluster) = absence::cluster(master).await else {
         return ending();

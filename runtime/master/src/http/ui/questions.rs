@@ -112,7 +112,8 @@ pub(crate) async fn why(
     })
 }
 
-/// The answer for a framework that suppresses offers. `None` if none of its tasks runs.
+/// The explanation for a framework that has suppressed offers: it probably has all the tasks that
+/// it needs. `None` if it has no running task.
 fn has_all(framework: &Framework, cluster: &Cluster) -> Option<Cause> {
     let tasks = cluster.tasks().of_framework(&framework.id);
     let known = tasks.filter(|task| cluster.silent_agent_of(task).is_none());
@@ -156,7 +157,7 @@ fn in_order(
     now: Wall,
 ) -> Vec<Cause> {
     let main = explanation.main();
-    // "Nothing is in the way" does not count as an additional cause.
+    // A finding that only says that there is no obstacle is not an additional cause.
     let is_other = |other: &&Finding| *other != main && other.cause.code() != "G1";
     let others = explanation.findings.iter().filter(is_other);
     let each = std::iter::once(main).chain(others).map(|found| {
@@ -177,7 +178,8 @@ fn in_order(
     each.collect()
 }
 
-/// The checks that found no problem. Without a shape, the checks that depend on it did not run.
+/// The checks that found no problem. If the query has no shape (the resources of one task), the
+/// checks that need a shape did not run, and are left out.
 fn ruled_out(explanation: &Explanation, has_shape: bool) -> Vec<String> {
     let found: BTreeSet<&str> = explanation
         .findings
@@ -260,7 +262,8 @@ fn resolve(cluster: &Cluster, question: &WhyQuestion) -> Result<ResolvedQuestion
         (role, _) => role,
     };
     let wanted = match question.shape.as_str() {
-        // Without a shape, assume that the framework wants more tasks like its existing ones.
+        // If the query does not specify a task's resources, assume that the framework wants more
+        // tasks like its existing ones.
         "" => framework.and_then(|framework| {
             if !framework.asks_for.is_empty() {
                 return of_resources(&framework.asks_for).ok();
@@ -288,7 +291,8 @@ fn resolve(cluster: &Cluster, question: &WhyQuestion) -> Result<ResolvedQuestion
     })
 }
 
-/// The framework that a question about a role is about, if the role has only one.
+/// The framework that has `role`, if there is exactly one. A question about the role is then a
+/// question about that framework.
 fn only_one<'a>(cluster: &'a Cluster, role: &str) -> Option<&'a Framework> {
     let role = cluster.roles().get(role)?;
     match &role.frameworks[..] {

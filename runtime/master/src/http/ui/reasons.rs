@@ -1,5 +1,6 @@
-//! Adds the reason to the event of a failed task before it is stored. Later the task may be
-//! unknown, for example to another leader.
+//! Adds the failure reason to a failed task's timeline event before the event is stored. The reason
+//! cannot be looked up later, because by then the task may be unknown, for example after a change
+//! of leader.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,8 +12,9 @@ use tepui_page::model::{Event, EventKind};
 use tepui_page::text::shortened;
 use tepui_page::view::explain;
 
-/// How long an event waits for the task's last status. An agent reports the new state at once, but
-/// sends the status only after the scheduler has acknowledged the one before.
+/// How long an event waits for the task's last status, which contains the reason. An agent reports
+/// the new state at once, but sends the status only after the scheduler has acknowledged the
+/// previous status.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// If the queue is longer than this, events no longer wait for their reasons.
@@ -25,7 +27,7 @@ const REASON_BYTES_MAX: usize = 500;
 pub struct Unexplained(VecDeque<(Instant, Event)>);
 
 impl Unexplained {
-    /// Returns the event if it need not wait.
+    /// Queues the event, or returns it at once if it need not wait.
     pub fn add(&mut self, event: Event) -> Option<Event> {
         if self.0.is_empty() && event.kind != EventKind::Task {
             return Some(event);

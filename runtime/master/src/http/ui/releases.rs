@@ -44,7 +44,7 @@ pub(super) fn own() -> Release {
 /// The latest request to a node.
 #[derive(Debug)]
 struct LastRequest {
-    /// When the agent had registered last. `None` for a master.
+    /// When the agent last registered. `None` for a master.
     registration: Option<Moment>,
     /// When to query the node again. `None` if its response is valid until it next registers.
     again: Option<Instant>,
@@ -82,7 +82,8 @@ impl Releases {
                 break;
             }
             let asked = self.asked.get(address);
-            // An agent that has replaced another one at its address has the later registration.
+            // Ignore an earlier request if it predates this registration. That also covers a new
+            // agent at a previous agent's address, because the new agent registered later.
             match asked.filter(|asked| asked.registration >= registration) {
                 Some(asked) if asked.again.is_none_or(|again| now < again) => continue,
                 Some(_) => {}
@@ -104,7 +105,8 @@ impl Releases {
         }
     }
 
-    /// Waits shortly for new nodes, so that the first list with a node also has its release.
+    /// Waits briefly for the responses of new nodes, so that a node's release is shown the first
+    /// time that the node appears in a list.
     pub async fn wait(&mut self) {
         if std::mem::take(&mut self.has_new) {
             let all = async {

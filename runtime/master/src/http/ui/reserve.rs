@@ -1,7 +1,7 @@
 //! Checks the cluster's failover capacity when the overview or the metrics are read.
 //!
-//! A check works on an export, never on the node's thread. One check runs at a time, and only if
-//! the cluster has changed.
+//! A check runs on an export of the cluster's state, never on the node's thread. Only one check
+//! runs at a time, and only if the cluster has changed.
 
 use crate::http::master::MasterHttp;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -21,11 +21,12 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// The pause is this many times as long as the check took, so checks use at most 5 % of one core.
 const PAUSE_FACTOR: u32 = 20;
 
-/// How long a request waits for a check, unless the previous one took longer.
+/// How long a request waits for a running check. If the previous check took longer than this,
+/// requests do not wait.
 const WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// How long app definitions are assumed to be unchanged. A new `upgradeStrategy` changes no task,
-/// so the fingerprint misses it.
+/// How long app definitions are assumed to be unchanged. They must be read again periodically: a
+/// new `upgradeStrategy` changes no task, so the cluster's fingerprint does not reflect it.
 const DEFINITIONS_AGE_MAX: Duration = Duration::from_secs(30);
 
 /// The state between checks.
@@ -92,7 +93,8 @@ async fn check(master: &MasterHttp, last: &mut Checked) -> Option<()> {
         None => {
             let source = master.node.inspect(Source::of).await??;
             let now = master.clock.now().wall;
-            // The result is shared by all callers, and is filtered for each.
+            // Check the unfiltered export: all callers share the result, which is later filtered
+            // for each of them.
             let trying = spawn_blocking(move || match source.export(now, &Everything) {
                 Ok(export) => Reserve::of(&export),
                 Err(_) => Reserve::unchecked(),
@@ -111,8 +113,8 @@ async fn check(master: &MasterHttp, last: &mut Checked) -> Option<()> {
     Some(())
 }
 
-/// A hash of everything that a check depends on, except definitions. Offers and measurements change
-/// all the time, and are left out.
+/// A hash of everything that a check depends on, except app definitions. Offers and usage
+/// measurements are left out too, because they change all the time.
 fn fingerprint(cluster: &Cluster, tasks: u64) -> u64 {
     let mut hasher = DefaultHasher::new();
     tasks.hash(&mut hasher);

@@ -111,7 +111,8 @@ impl<'a> CallerPolicy<'a> {
         }
     }
 
-    /// Whether the verb concerns apps or jobs, and the caller has permission for none.
+    /// Whether the verb concerns apps or jobs, and the caller's permissions cover no app or no job,
+    /// respectively.
     fn has_none(&self, verb: Verb) -> bool {
         match verb {
             Verb::ViewApps | Verb::UpdateApps => self.caller.rights().apps.is_empty(),
@@ -142,8 +143,8 @@ impl<'a> CallerPolicy<'a> {
                 may(Action::Administer, &Object::CLUSTER)
             }
             Named::All if is_of_hosts(verb) => whole(),
-            // The scheduler is hidden from this caller, so the web UI would wrongly advise to start
-            // one.
+            // Require cluster-wide permission. This caller cannot see the scheduler, so the web UI
+            // would otherwise wrongly advise starting a scheduler.
             Named::All if self.has_none(verb) => whole(),
             Named::All => some(),
             Named::Agent(_) | Named::Machine(_) => whole(),
@@ -185,7 +186,8 @@ const fn is_of_hosts(verb: Verb) -> bool {
 
 const fn action(verb: Verb) -> Action {
     match verb {
-        // These lists are filtered.
+        // These verbs need no action of their own, because the lists that they guard are filtered
+        // for each caller.
         Verb::ViewCluster
         | Verb::ViewAgents
         | Verb::ViewFrameworks

@@ -31,8 +31,8 @@ const FOUND_MAX: usize = 200;
 
 static SEARCHES: Semaphore = Semaphore::const_new(4);
 
-/// The cooldown after a search that found nothing, per agent in the cluster. An open page polls
-/// every second, even for a deleted sandbox.
+/// The cooldown after a search that found nothing, to be multiplied by the number of agents. It is
+/// needed because an open page polls every second, even for a deleted sandbox.
 const COOLDOWN_PER_AGENT: Duration = Duration::from_millis(1);
 
 const RESTING_MAX: usize = 256;
@@ -55,7 +55,8 @@ fn start_cooldown(wanted: &SandboxSearch, agents: usize) {
     }
 }
 
-/// Adds what the agents find to the mirror. Returns how many tasks are new to `caller`.
+/// Searches the agents, and adds the tasks that they report to the mirror. Returns how many of the
+/// newly added tasks `caller` may see.
 pub async fn recall(mirror: &Mirror, caller: &Caller, wanted: &SandboxSearch) -> usize {
     if is_cooling_down(wanted) {
         return 0;
@@ -116,7 +117,8 @@ async fn search(mirror: &Mirror, wanted: &SandboxSearch, found: &mut Vec<Sandbox
     }
 }
 
-/// `None` if the agent does not answer, or is of a release without this path.
+/// Asks one agent for matching sandboxes. `None` if the agent does not respond, or runs a release
+/// that lacks this endpoint.
 async fn ask(id: Arc<str>, address: Arc<str>, path: String) -> Option<Vec<Sandbox>> {
     let answer = timeout(
         REQUEST_TIMEOUT,

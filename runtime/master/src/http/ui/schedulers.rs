@@ -44,8 +44,8 @@ pub(crate) async fn call(
     let actor = asked.actor.clone();
     let count = calls.calls.len();
     let caller = asked.caller.clone();
-    // Any client of the masters can start a scheduler. It must not receive the password of every
-    // user who opens the overview.
+    // Send no password with optional calls. Any client of the masters can start a scheduler, which
+    // would otherwise receive the password of every user who opens the overview.
     let login = if !calls.is_optional && caller.is_open() {
         asked.head.headers.get(header::AUTHORIZATION).cloned()
     } else {
@@ -83,8 +83,8 @@ pub(crate) async fn call(
     calling.await.unwrap_or_else(ended)
 }
 
-/// Sends one call. `login` is sent only if the scheduler demands it, because it may be meant for a
-/// proxy in front of the masters.
+/// Sends one call. `login` is sent only if the scheduler asks for authentication, because the
+/// password may be meant for a proxy in front of the masters.
 async fn exchange(
     address: &str,
     caller: &Caller,

@@ -48,7 +48,8 @@ async fn feed(mirror: Mirror, records: mpsc::Sender<Bytes>) {
                 let now = updates.borrow_and_update().clone();
                 let text = record(&told, &now);
                 if now.at.is_empty() {
-                    // This master no longer leads. The client finds the next leader.
+                    // This master no longer leads. The client will reconnect and reach the next
+                    // leader.
                     let _ = records.send(Bytes::from(text)).await;
                     return;
                 }

@@ -115,7 +115,8 @@ impl Timeline {
         events.store(Event { id, ..event });
     }
 
-    /// Copies the events after the first `seen` ones. Returns how many there were in all.
+    /// Copies the events after the first `seen` into `cluster`. Returns the total number of events
+    /// so far, which is the next call's `seen`.
     pub fn copy(&self, seen: u64, cluster: &mut Cluster) -> u64 {
         // Hold the lock only briefly, because the leader waits for it.
         let (events, count): (Vec<Event>, u64) = {
@@ -134,7 +135,7 @@ impl Timeline {
         count
     }
 
-    /// The events after the one with this id. Without such an event, the newest ones.
+    /// The events that follow the event with this ID. If the ID is unknown, the newest events.
     #[must_use]
     pub fn after(&self, id: &str) -> Vec<Event> {
         let events = self.0.lock();
@@ -313,8 +314,9 @@ fn of_framework(notice: &Of) -> Option<(&str, &'static str)> {
     Some((id.as_str(), text))
 }
 
-/// The volumes of an app's instance are named like a task of that app, so the event is visible to
-/// the same callers. The id of the operation begins with the cause.
+/// The event for a deleted persistent volume. The volumes of an app's instance are named like a
+/// task of that app, so using the name as the task ID makes the event visible to the same callers.
+/// The text includes the operation's ID, which begins with the cause of the deletion.
 fn of_volume(notice: &Of, event: impl Fn(EventKind, String) -> Event) -> Option<Event> {
     let Of::VolumeDeleted {
         agent_id,
@@ -366,7 +368,7 @@ fn of_task(notice: &Of, event: impl Fn(EventKind, String) -> Event) -> Option<Ev
     })
 }
 
-/// A complete sentence for an event, with the names that things have.
+/// A complete sentence for an event, with readable names instead of IDs.
 fn sentence(event: &Event, cluster: &Cluster) -> Arc<str> {
     let name = match event.kind {
         EventKind::Agent => event.agent_id.as_ref().map(|id| cluster.hostname(id)),

@@ -18,7 +18,7 @@ const INTERVAL: Duration = Duration::from_secs(4);
 /// costs the leader very little.
 const AGENTS_MAX: usize = 128;
 
-/// The use of CPUs is the difference of two samples that are this far apart.
+/// CPU usage is computed from two samples that are this far apart.
 const SPAN: Duration = Duration::from_secs(1);
 
 /// How long an agent may take for both samples. It is less than [`INTERVAL`], so batches do not

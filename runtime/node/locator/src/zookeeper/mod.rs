@@ -14,8 +14,8 @@ use zookeeper_client::{Client, Error};
 /// The prefix of the names of masters' nodes.
 pub const PREFIX: &str = "json.info_";
 
-/// The delay before checking whether any server accepts connections. A running ZooKeeper has
-/// usually responded by then, which saves the second connection.
+/// How long to wait before opening a separate connection to check whether any server is reachable.
+/// A running ZooKeeper has usually responded by then, so that this check is not needed.
 const CHECK_AFTER: Duration = Duration::from_millis(300);
 
 /// How long a server may take to accept a connection. A lost packet is sent again after a second.

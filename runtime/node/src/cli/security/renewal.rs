@@ -19,12 +19,14 @@ pub(super) const TICK: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(8);
 const RETRY_REFUSED: Duration = Duration::from_secs(30);
 
-/// How often a host polls the masters for changes, in case a nudge was lost.
+/// How often a host polls the masters for changes, in case it missed a nudge, the masters' request
+/// to renew.
 const CHECK: Duration = Duration::from_secs(3_600);
 /// The polling interval while the cluster is being secured. It is short, because the host admits
 /// all callers until it learns that the cluster is secure.
 const CHECK_SECURING: Duration = Duration::from_secs(30);
-/// The polling interval of a scheduler instance, which is never nudged.
+/// The polling interval of a scheduler instance. It is short, because masters never tell instances
+/// to renew.
 const CHECK_INSTANCE: Duration = Duration::from_secs(5);
 
 /// Where the identity comes from.
@@ -100,7 +102,8 @@ impl Renewal {
         match &self.source {
             Source::Host(directory, Some(token)) => {
                 let mut masters = self.masters(None).await;
-                // A joining master is in its own list, but does not answer yet.
+                // Skip this master's own address: a joining master is in the list, but is not
+                // serving requests yet.
                 masters.retain(|master| master != address);
                 directory::join(directory, &masters, token, address, names).await?;
             }
@@ -112,8 +115,9 @@ impl Renewal {
         Ok(self.reload()?)
     }
 
-    /// Installs what another process has written into the directory. A master renews its own
-    /// certificate first, so that it never needs a leader for that.
+    /// Installs the identity from the directory, which another process may have renewed. If the
+    /// certificate is due for renewal, a master first renews it by itself, so that it never needs a
+    /// leader for that.
     fn reload(&self) -> Result<(), DirectoryError> {
         let Source::Host(directory, _) = &self.source else {
             return Ok(());
@@ -125,8 +129,8 @@ impl Renewal {
         let own = identity();
         let mut last_read = self.last_read.lock();
         let mut wanted = match own.as_deref() {
-            // The file is unchanged. It may be stale because the disk was full, and must not undo a
-            // renewal.
+            // The file has not changed since the last read, so keep the installed identity. The
+            // file may be older, if a renewal could not be saved because the disk was full.
             Some(own) if last_read.as_ref() == Some(&stored) => own.clone(),
             _ => stored.clone(),
         };
@@ -152,7 +156,7 @@ impl Renewal {
     }
 
     async fn run(&self) {
-        // The cluster may have changed while this process did not run.
+        // Check at once: the cluster may have changed while this process was not running.
         let mut check_at = Instant::now();
         let mut not_before = Instant::now();
         let mut pause = TICK;
@@ -203,7 +207,8 @@ impl Renewal {
         let mut new = self.ask(Some(own)).await?;
         // Never lower the mode: a master without a leader may respond from stale state.
         new.mode = new.mode.max(own.mode);
-        // Every response has a new certificate. If nothing else differs, the current one will do.
+        // Every response contains a new certificate. If nothing else has changed, keep the current
+        // certificate.
         let with_current_chain = HostIdentity {
             chain: own.chain.clone(),
             ..new.clone()
@@ -216,7 +221,8 @@ impl Renewal {
             Source::Host(directory, _) => directory,
         };
         let stored = directory.replace(previous.as_ref(), &new);
-        // Even if the disk is full, the process needs the certificate.
+        // Install the new certificate even if storing it failed, for example on a full disk: the
+        // process still needs it.
         if stored != Ok(false) {
             install(new, &directory.key()?)?;
         }
@@ -253,7 +259,8 @@ impl Renewal {
                         .transpose()
                         .map_err(CertificateError::from)?
                         .unwrap_or_default(),
-                    // Trust the token's pin only at first: that CA may have been retired since.
+                    // Trust the CA pin in the token only until the first certificate is installed:
+                    // that CA may be retired later.
                     pin: own.is_none().then_some(token.pin),
                     ..Setup::default()
                 };
@@ -262,7 +269,8 @@ impl Renewal {
         }
     }
 
-    /// The masters of the flags, and those of the last renewal: either list may be out of date.
+    /// The masters from the flags, plus those that the last renewal listed. Both are used, because
+    /// either list may be out of date.
     async fn masters(&self, own: Option<&HostIdentity>) -> Vec<String> {
         let given = &self.applicant.masters;
         let mut all = Vec::new();

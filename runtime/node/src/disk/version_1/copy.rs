@@ -37,8 +37,9 @@ pub fn keep_copy(directory: &Path, found: &WalContents) -> Result<(), DiskError>
 
 fn fill(directory: &Path, partial: &Path) -> Result<(), DiskError> {
     fs::create_dir_all(partial).map_err(tried("cannot create", partial))?;
-    // The journal's identity is left out. With it, a second upgrade from the copy would find the
-    // mark of the first, and conclude that the journal has lost its end.
+    // Do not copy the journal's `identity` file. If an operator downgraded to the copy and upgraded
+    // again, that file would match the mark left by the first upgrade, and the journal would seem
+    // to have lost its end.
     let journals = generations(directory)?
         .into_iter()
         .map(|generation| file_path(directory, generation));

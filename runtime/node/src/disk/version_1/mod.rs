@@ -5,8 +5,9 @@
 //! every snapshot does. So each intermediate state is readable after a crash. Before the first
 //! write, [`keep_copy`] copies the old files.
 //!
-//! Masters convert their logs independently, each as far as its log reaches. Positions, ballots and
-//! votes are unchanged, so the log's own protocol settles the entries that were not learned yet.
+//! Each master converts its own log independently, however far that log reaches. Positions, ballots
+//! and votes are unchanged, so the log's consensus protocol settles the entries that were not yet
+//! known to be committed.
 
 mod copy;
 mod transcode;
@@ -86,8 +87,9 @@ fn convert(root: &'static str, envelope: &[u8]) -> Result<Vec<u8>, DecodeError> 
     })
 }
 
-/// Version 1 had no summaries, so nothing shows what a damaged record before this one contained.
-/// With a summary that fits no state, such a replica gives up its votes, as it did in version 1.
+/// Makes a record's summary of the preceding state invalid. Version 1 had no summaries, so there is
+/// no way to tell what a damaged earlier record contained. A summary that matches no state makes a
+/// replica with such damage give up its votes, as it did in version 1.
 fn void(before: &mut Before) {
     before.lives = u64::MAX;
 }
@@ -113,7 +115,7 @@ fn action(action: &mut Action) -> Result<(), DecodeError> {
     Ok(())
 }
 
-/// The operations that now have the effect that `old` had in version 1.
+/// The current operations that have the same effect as the operation `old` had in version 1.
 fn operations(old: Operation) -> Vec<Operation> {
     let agent_id = match old {
         Operation::RemoveAgent { agent_id } => agent_id,
@@ -121,14 +123,16 @@ fn operations(old: Operation) -> Vec<Operation> {
             mut unreachable,
             gone,
         } => {
-            // Only an agent in both lists is forgotten without being remembered as removed.
+            // Add the gone agents to `unreachable` too. Only an agent that is in both lists is
+            // forgotten completely; otherwise it would be remembered as removed.
             unreachable.extend_from_slice(&gone);
             return vec![Operation::Prune { unreachable, gone }];
         }
         old => return vec![old],
     };
     // In version 1 a removed agent could come back, so a later record may admit it again. Today
-    // only a pruned agent can, so prune it.
+    // only a pruned agent can come back, so convert the removal to marking the agent unreachable
+    // and pruning it.
     let prune = Operation::Prune {
         unreachable: vec![agent_id.clone()],
         gone: Vec::new(),
@@ -143,7 +147,8 @@ mod tests {
     use tepui_core::ids::MasterId;
     use tepui_core::log::{Ballot, Position};
 
-    /// Accepts at ballot 3.1 and position 300 a batch that removes the agent `a`.
+    /// A record in which a replica accepts, at ballot 3.1 and position 300, a batch that removes
+    /// the agent `a`.
     const ACCEPT: [u8; 20] = [
         1, 0, 2, 3, 1, 0xac, 2, 9, 1, 1, 9, 1, 0, 5, 3, 1, 1, 5, 1, b'a',
     ];

@@ -46,7 +46,7 @@ pub(super) fn envelope(root: &str, mut body: &[u8]) -> Result<Vec<u8>, String> {
     }
 }
 
-/// Moves one value of the type `of` from `input` to `out`.
+/// Converts one value of the type `of`: consumes it from `input` and appends it to `out`.
 fn value(of: &str, input: &mut &[u8], out: &mut Vec<u8>) -> Result<(), String> {
     match of {
         "nothing" => Ok(()),
@@ -132,7 +132,7 @@ fn with_length(fields: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(fields);
 }
 
-/// Moves a varint, and returns its value.
+/// Consumes a varint from `input`, appends it to `out`, and returns its value.
 fn number(input: &mut &[u8], out: &mut Vec<u8>) -> Result<u64, String> {
     let mut digits = input.iter().take(VARINT_BYTES_MAX);
     let last = digits.position(|byte| *byte < 0x80).ok_or(CUT)?;

@@ -1,7 +1,8 @@
 use super::*;
 use std::time::Duration;
 
-/// Ticks three times, one millisecond apart, and is done. Repeats what it receives.
+/// A state machine that ticks three times, one millisecond apart, and then finishes. It echoes
+/// every input.
 #[derive(Debug, Default)]
 struct Counter {
     ticks: u32,

@@ -11,7 +11,7 @@ use askama::Template;
 use askama::filters::Safe;
 use std::collections::BTreeSet;
 
-/// The most groups that the list offers as filters.
+/// The maximum number of groups that the list offers as filters.
 const GROUPS_MAX: usize = 20;
 
 #[derive(Template)]
@@ -77,7 +77,7 @@ fn endpoint(address: &str) -> Safe<String> {
     h::link::port(host, port.parse().unwrap_or(0))
 }
 
-/// CPUs or MiB in thousandths, as the master counts them.
+/// Converts CPUs or MiB to thousandths, the master's unit.
 fn milli(amount: impl h::Plain<f64>) -> i64 {
     (amount.plain().clamp(0.0, 1e12) * 1e3).round() as i64
 }

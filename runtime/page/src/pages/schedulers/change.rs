@@ -17,7 +17,7 @@ use serde_json::{Map, Value};
 struct Form<'a> {
     frame: Frame<'a>,
     preview: &'a Preview,
-    /// The change, as the fields of a form.
+    /// The change, encoded as hidden form fields.
     hidden: Vec<(String, String)>,
     problem: Option<&'a str>,
 }
@@ -64,12 +64,13 @@ fn from_form(context: &Context<'_>) -> Result<(Change, Sent), serde_json::Error>
         };
         fields.insert(name.to_string(), value);
     }
-    // A link cannot confirm: only the form itself can.
+    // Read the confirmation only from the request body, so that following a link can never apply a
+    // change.
     let body = Parameters::parse(context.request.body);
     let sent = Sent {
         framework: context.parameters.get("framework").to_string(),
-        // Forcing is safe: the preview says if a deployment is overridden, and `expect` verifies
-        // that.
+        // Always forcing is safe: the preview warns if a deployment would be overridden, and
+        // `expect` rejects the change if that differs from the preview.
         force: true,
         dry_run: context.request.method == Method::Get || body.get("confirmed") != "yes",
         expect: body.get("expect").to_string(),
@@ -126,7 +127,8 @@ pub fn change(context: &Context<'_>) -> Result<Answer, Refusal> {
     })
 }
 
-/// The URL of the changed app or job, or of its list if it may not exist.
+/// The URL of the changed app or job. If it may not exist (`may_be_absent`), the URL of the list of
+/// apps or jobs.
 pub(super) fn page(links: &Links<'_>, change: &Change, may_be_absent: bool) -> String {
     let list = change.api().things();
     let name = change.name();
@@ -134,7 +136,7 @@ pub(super) fn page(links: &Links<'_>, change: &Change, may_be_absent: bool) -> S
         (Change::Rollback { .. } | Change::Cancel { .. }, _) => {
             links.address(&["deployments"], &[])
         }
-        // The app may not exist.
+        // Link to the list, because volumes can belong to an app that was already destroyed.
         (Change::TakeBack { .. } | Change::DeleteVolumes { .. }, _) => links.address(&[list], &[]),
         (Change::PutGroup { .. }, _) => links.address(&[list], &[("q", name)]),
         (Change::RunJob { .. }, _) => links.address(&[list, name], &[]),

@@ -1,4 +1,5 @@
-//! The editor of an app or a job. It changes nothing: its button leads to the confirmation.
+//! The editor for an app or job. It applies no change itself: its button opens the confirmation
+//! form.
 
 use super::{Links, change, exact, selected, sentence, served};
 use crate::answer::{Answer, Context, Parameters, Refusal};

@@ -1,4 +1,4 @@
-//! The list of jobs, one job, the calendar, and the graph of parents.
+//! The job pages: the list, one job's details, the calendar and the dependency graph.
 
 use super::{Links, clock, pretty, selected, sentence, served, when};
 use crate::answer::{Answer, Context, Refusal};
@@ -14,7 +14,7 @@ use askama::filters::Safe;
 const BOX: [usize; 2] = [184, 44];
 const PITCH: [usize; 2] = [240, 56];
 
-/// The most characters of a name that fit into a box.
+/// The maximum number of characters of a job's name that fit into its box.
 const NAME_CHARS_MAX: usize = 22;
 
 #[derive(Template)]
@@ -58,12 +58,12 @@ struct CalendarPage<'a> {
     frame: Frame<'a>,
     links: Links<'a>,
     view: &'a Calendar,
-    /// `hour`, `week`, or empty for a day.
+    /// The period that the calendar shows: `hour`, `week`, or empty for a day.
     span: &'static str,
 }
 
 impl CalendarPage<'_> {
-    /// The start of each column.
+    /// The start time of each column.
     fn columns(&self) -> Vec<Moment> {
         let count = if self.span == "week" { 7 } else { 6 };
         let length = self.view.to.since(self.view.from) / count;

@@ -15,7 +15,7 @@ use crate::time::{HOUR, Moment};
 use askama::Template;
 use askama::filters::Safe;
 
-/// The longest sentence of a scheduler on a page, and the longest definition, in bytes.
+/// The maximum lengths, in bytes, of a scheduler's message and of a definition shown on a page.
 const SENTENCE_MAX: usize = 1000;
 const DEFINITION_MAX: usize = 32 * 1024;
 
@@ -26,7 +26,8 @@ struct Absent<'a> {
     api: Api,
 }
 
-/// Runs a handler that needs a scheduler. If there is none, explains how to start one.
+/// Runs a handler that needs a scheduler. If no scheduler is running, shows a page that explains
+/// how to start one.
 fn served<'a>(
     context: &Context<'a>,
     api: Api,
@@ -142,7 +143,7 @@ impl<'a> Links<'a> {
         }
     }
 
-    /// The frame of a page below the list of apps or jobs.
+    /// The layout of a page whose breadcrumb parent is the list of apps or jobs.
     fn below(&self, api: Api, title: &str) -> Frame<'a> {
         let frame = self.context.frame(api.things(), title);
         frame.below(heading(api), self.page(api.things()))
@@ -176,7 +177,7 @@ fn exact(json: &str) -> Safe<String> {
     Safe(h::whole(&text).0.to_string())
 }
 
-/// A time that a scheduler wrote, in the reader's zone.
+/// Formats a timestamp from a scheduler, for display in the user's time zone.
 fn when(text: &str, now: impl h::Plain<Moment>) -> Safe<String> {
     let now = now.plain();
     instant(text).map_or_else(|| Safe(String::new()), |at| clock(at, now))

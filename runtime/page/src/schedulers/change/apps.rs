@@ -154,7 +154,7 @@ fn say_effects(
             volumes::say_resizing(plan, &as_app(&old), definition);
             rollout::say_course(plan, &id, definition);
         }
-        // A restart keeps the version, and so has no canaries.
+        // A restart keeps the app's version, so it uses no canaries and only the deadline applies.
         Change::Restart { .. } => rollout::say_deadline(plan, &old),
         Change::Scale { instances: 0, .. } if old["autoscale"]["minInstances"] == 0 => {
             plan.say("Requests no longer wake it.");
@@ -193,7 +193,8 @@ fn comparable(change: &Change, current: Option<&Value>) -> Change {
             _ => {}
         }
     }
-    // The scheduler keeps the autoscaled count, unless the file's `instances` has changed.
+    // For an autoscaled app, the scheduler keeps the current instance count unless the file's
+    // `instances` differs from the previously defined value.
     let defined = current["tepui"]["autoscale"]["definedInstances"].as_u64();
     let at = instances_at(new);
     let scales = new["autoscale"].is_object();
@@ -277,15 +278,16 @@ fn describe(change: &Change, id: &str, current: Option<&Value>, call: Call) -> P
     match change {
         Change::PutApp { definition: new } | Change::PutPod { definition: new } => {
             let mut old = definition(current.clone());
-            // A file can use the spellings that `definition` removes.
+            // `definition` drops or rewrites these older keys. If the new definition uses one,
+            // restore the app's current value so that the two can be compared.
             for key in ["uris", "ports", "container"]
                 .into_iter()
                 .filter(|key| new.get(key).is_some())
             {
                 old[key] = current[key].clone();
             }
-            // The instance count only changes if it differs from both the defined and the current
-            // count.
+            // For an autoscaled app, show a change of the instance count only if the new value
+            // differs from both the defined and the current count.
             if old["autoscale"].is_object() && as_app(new)["instances"] == current["instances"] {
                 set_instances(&mut old, &current["instances"]);
             }
@@ -374,7 +376,7 @@ fn say_steps(plan: &mut Plan, reply: &Reply, change: &Change, current: &Value) -
 fn limits([old, new]: [&Value; 2], instances: u64) -> Option<String> {
     let has_volumes = !persistent(old).is_empty() || !persistent(new).is_empty();
     let given = |key: &str, default| new["upgradeStrategy"][key].as_f64().unwrap_or(default);
-    // In thousandths, because 10 * 0.7 is more than 7 in floating point.
+    // Compute in thousandths to avoid rounding errors: in floating point, 10 * 0.7 is more than 7.
     let part = |share: f64| instances.saturating_mul((share * 1e3).round() as u64);
     let healthy = given("minimumHealthCapacity", if has_volumes { 0.5 } else { 1.0 });
     let least = part(healthy).div_ceil(1000);

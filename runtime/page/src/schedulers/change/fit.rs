@@ -5,8 +5,9 @@ use crate::act::{AppQuestion, RoomQuestion};
 use crate::schedulers::{Connection, absolute};
 use serde_json::Value;
 
-/// `current` is the app that the change names, or null. `replaced` are the apps whose instances
-/// are replaced. Call this after the scheduler's dry run, which limits the size of constraints.
+/// `current` is the current JSON of the app being changed, or null. `replaced` lists the apps whose
+/// instances are replaced. Call this only after the scheduler's dry run has succeeded, because the
+/// dry run rejects oversized constraints.
 pub(super) fn of_app(
     plan: &mut Plan,
     to: &Connection<'_>,
@@ -49,7 +50,8 @@ pub(super) fn of_app(
 
 pub(super) fn of_job(plan: &mut Plan, to: &Connection<'_>, job: &Value) {
     rehearse(plan, to, vec!["FILE".into()]);
-    // The scheduler has not checked the job yet, and a pattern can take long to compile.
+    // Check only jobs with short constraints: the scheduler has not validated this job yet, and a
+    // long pattern can be slow to compile.
     if job["constraints"].to_string().len() <= 200 {
         plan.planned.preview.ask_for_room(RoomQuestion::Run {
             framework_id: to.framework().id.to_string(),

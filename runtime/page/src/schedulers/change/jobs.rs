@@ -92,7 +92,8 @@ fn settings(definition: &Value) -> Vec<String> {
 
 fn define(to: &mut Connection<'_>, name: &str, definition: &Value) -> Result<Plan, Stop> {
     let mut calls = vec![status_of(name)];
-    // The scheduler has hints only about these settings.
+    // The scheduler only returns hints about these settings, so skip the check request if the job
+    // has none of them.
     let has = |key: &str| !crate::schedulers::editor::is_empty(&definition[key]);
     if has("container") || has("fetch") || has("secrets") || has("parents") && has("schedule") {
         calls.push(Call::new(

@@ -18,10 +18,10 @@ use serde_json::Value;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use tepui_documents::{Kind, unknown_keys};
 
-/// At most this many apps or keys are named one by one.
+/// The maximum number of apps or keys listed individually.
 const NAMED: usize = 10;
 
-/// Settings that are absent unless a definition has them.
+/// Settings that have no default, and so are absent unless a definition sets them.
 const WITHOUT_DEFAULT: [&str; 17] = [
     "args",
     "autoscale",
@@ -78,7 +78,7 @@ pub enum Change {
     /// Stop all instances and remove the app.
     Destroy {
         app: String,
-        /// Delete its volumes, even if the scheduler would keep them.
+        /// Delete the app's volumes now, even if the scheduler would otherwise retain them.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         wipe: bool,
     },
@@ -96,8 +96,8 @@ pub enum Change {
     Resume {
         app: String,
     },
-    /// Recover volumes and attach them to their app. As for `DeleteVolumes`, the ids are separated
-    /// by commas.
+    /// Recover detached volumes and attach them to their app. As with `DeleteVolumes`, the volume
+    /// ids are separated by commas.
     TakeBack {
         app: String,
         volumes: String,
@@ -147,7 +147,7 @@ pub struct Planned {
     pub preview: Preview,
     /// Whether the change only adds, and modifies nothing that exists.
     pub only_adds: bool,
-    /// The first scheduled times of a job's schedule.
+    /// For a job, its first few scheduled times.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub next_runs: Vec<String>,
     /// A warning about the keys of a definition that the scheduler will ignore.
@@ -163,7 +163,7 @@ pub struct Planned {
 pub struct Done {
     /// A sentence that describes what was done.
     pub done: String,
-    /// The deployment that carries it out.
+    /// The id of the deployment that applies the change.
     pub deployment: Option<String>,
     /// The version of the apps that the deployment changes.
     pub version: Option<String>,
@@ -173,21 +173,21 @@ pub struct Done {
     pub run: Value,
 }
 
-/// A change that is checked, with the request that makes it.
+/// A validated change, together with the scheduler request that applies it.
 pub(crate) struct Plan {
     pub planned: Planned,
     call: Call,
-    /// Requests that follow `call`.
+    /// Additional requests to send after `call`.
     further: Vec<Call>,
     apps: Vec<String>,
-    /// The deployment that continues, if the change does not start a new one.
+    /// The existing deployment that the change continues, if it does not start a new one.
     continued: Done,
     /// Whether the deployment begins paused.
     is_paused: bool,
 }
 
 impl Change {
-    /// A sentence about the keys of its definition that the scheduler will ignore.
+    /// Returns a warning about the keys in the change's definition that the scheduler will ignore.
     #[must_use]
     pub fn ignored_keys(&self) -> Option<String> {
         match self {
@@ -199,7 +199,8 @@ impl Change {
         }
     }
 
-    /// A definition with `apps` or `groups` is that of a group, one with `containers` of a pod.
+    /// Chooses the change for a definition. It defines a group if it has `apps` or `groups`, a pod
+    /// if it has `containers`, and otherwise an app.
     #[must_use]
     pub fn put_app_or_group(definition: Value) -> Change {
         match Kind::in_marathon(&definition) {
@@ -209,7 +210,8 @@ impl Change {
         }
     }
 
-    /// The change that a file asks for. `None` if it has neither an id nor a job's name.
+    /// Returns the change that deploys a definition from a file, or `None` if the definition has
+    /// neither an id nor a job name.
     #[must_use]
     pub fn of_definition(definition: Value) -> Option<Change> {
         match (definition.get("id"), definition.get("name")) {
@@ -240,7 +242,8 @@ impl Change {
         }
     }
 
-    /// What the change concerns. A group or a deployment can concern any app.
+    /// The object on which the permission is checked. A change to a group or deployment can affect
+    /// any app.
     #[must_use]
     pub fn object(&self) -> Object {
         match self {
@@ -252,7 +255,7 @@ impl Change {
         }
     }
 
-    /// The app, group, deployment or job.
+    /// The name of the app, group, deployment or job that is changed.
     #[must_use]
     pub fn name(&self) -> &str {
         match self {
@@ -287,8 +290,8 @@ impl Change {
         }
     }
 
-    /// Asks the scheduler what the change would do. With `may_force`, it can replace a deployment
-    /// that is under way; the preview then says so.
+    /// Asks the scheduler what the change would do. With `may_force`, the change may override a
+    /// deployment in progress, and the preview then warns about that.
     pub(crate) fn plan(&self, to: &mut Connection<'_>, may_force: bool) -> Result<Plan, Stop> {
         // An empty name would address the list of all apps or jobs.
         let is_root = matches!(self, Change::PutGroup { .. }) && self.name() == "/";
@@ -405,7 +408,7 @@ impl Plan {
         let done = self.call.done.clone().unwrap_or_default();
         let replies = to.ask_all([vec![self.call], self.further].concat())?;
         replies.iter().try_for_each(|reply| reply.check())?;
-        // Several changes are answered without a body.
+        // Ignore parse errors, because the responses to some changes have no body.
         let body: Value = replies[0].parse().unwrap_or_default();
         // For a pod, the response body is the pod itself.
         let text = |key: &str| {

@@ -55,7 +55,7 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>) -> Result<Plan, Sto
     Ok(plan)
 }
 
-/// The deployment with this id, or the only one of this app or group.
+/// Finds the deployment whose id is `name`, or else the only deployment of the app or group `name`.
 fn find(to: &mut Connection<'_>, name: &str) -> Result<Deployment, Stop> {
     let id = absolute(name);
     let below = format!("{id}/");

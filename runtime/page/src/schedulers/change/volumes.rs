@@ -10,7 +10,7 @@ use crate::schedulers::{Call, Connection, Stop, absolute, counted};
 use crate::time::Moment;
 use serde_json::{Value, json};
 
-/// The most volumes that one change deletes. Each costs a request.
+/// The maximum number of volumes that one change can delete. Each needs a separate request.
 const DELETED_MAX: usize = 100;
 
 /// Plans a change of the volumes that `ids` names.

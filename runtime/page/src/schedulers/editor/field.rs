@@ -1,10 +1,10 @@
-//! One field of a form, and its place in the JSON.
+//! A form field, and the location of its value in the JSON definition.
 
 use super::{is_empty, volumes};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-/// How a value is written in its field.
+/// How a JSON value is represented in its form field.
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
     Text,
@@ -15,7 +15,7 @@ pub enum Kind {
     Choice(&'static [&'static str]),
     /// A list of strings, separated by commas.
     Names,
-    /// A list of objects, of which only this key is shown; separated by spaces.
+    /// A list of objects. The field shows only this key of each object, separated by spaces.
     Each(&'static str),
     /// An object, as lines of `KEY=value`.
     Map,
@@ -23,7 +23,7 @@ pub enum Kind {
     Variables,
     /// A list of lists, as lines of `field:OPERATOR:value`.
     Constraints,
-    /// A list of volumes, one a line.
+    /// A list of volumes, one per line.
     Volumes,
 }
 
@@ -140,7 +140,8 @@ impl Field {
             // mean nothing alone.
             ("health", true) => set(definition, &["healthChecks", "0"], Value::Null),
             ("image", true) => set(definition, &path[..path.len() - 1], Value::Null),
-            // Likewise, remove the defaults that the scheduler added to `autoscale` and `rollout`.
+            // Likewise, clearing these fields also removes the related defaults that the scheduler
+            // added to `autoscale` and `rollout`.
             ("most", true) => set(definition, &["autoscale"], Value::Null),
             ("fewest", _) if text != "0" => {
                 set(definition, &["autoscale", "sleepAfterSeconds"], Value::Null);
@@ -161,7 +162,7 @@ impl Field {
     }
 }
 
-/// `KEY=value`. A value that one line cannot show is written as JSON.
+/// Formats a `KEY=value` line. A value that cannot be shown on one line is written as JSON.
 fn line(key: &str, value: &Value) -> String {
     let text = plain(value);
     let is_ambiguous = text.starts_with('"') || reference(&text).is_some();
@@ -178,7 +179,7 @@ fn pair(line: &str) -> (&str, Value) {
     (key.trim(), reference(text).unwrap_or_else(value))
 }
 
-/// `{"secret":"ALIAS"}`, the value of a variable that is a secret.
+/// Parses `{"secret":"ALIAS"}`, which is how an environment variable refers to a secret.
 fn reference(text: &str) -> Option<Value> {
     let value: Value = serde_json::from_str(text).ok()?;
     (value.as_object()?.len() == 1 && value["secret"].is_string()).then_some(value)
@@ -193,7 +194,9 @@ fn items(before: Option<&Value>, key: &str, text: &str) -> Value {
     let items = words.iter().enumerate().map(|(index, word)| {
         let in_place = before.get(index);
         let moved = before.iter().take(100).find(|item| item[key] == *word);
-        // If the list has the same length, a word was edited. Otherwise one was added or removed.
+        // Find the existing object for this word. If the list has the same length as before, a word
+        // was edited, so match by position. Otherwise a word was added or removed, so match by
+        // value.
         let old = if words.len() == before.len() {
             in_place
         } else {

@@ -1,4 +1,4 @@
-//! The fields of the two forms.
+//! The form fields of the app and job editors.
 
 use super::field::Kind::{
     Choice, Constraints, Each, Map, Names, Number, Script, Text, Variables, Volumes,

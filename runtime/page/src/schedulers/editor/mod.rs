@@ -1,7 +1,8 @@
-//! A definition as a form and as JSON, each of which can be edited.
+//! An editor that shows a definition both as a form and as JSON. The user can edit either.
 //!
-//! The JSON is the definition. The form sends each field with the value that it was shown with, and
-//! only fields that differ are written into the JSON. So keys that no field shows are never lost.
+//! The JSON is authoritative. The form submits each field together with its original value, and
+//! only the fields that changed are written into the JSON. Keys that have no form field are
+//! therefore never lost.
 
 mod field;
 mod forms;
@@ -21,7 +22,7 @@ pub struct Filled {
     #[serde(flatten)]
     pub field: &'static Field,
     pub value: String,
-    /// The value that corresponds to the JSON, used to detect an edit.
+    /// The field's value according to the JSON. A submitted value that differs from it is an edit.
     pub was: String,
 }
 
@@ -71,7 +72,7 @@ fn in_order(api: Api, definition: &Value) -> String {
 }
 
 impl Editor {
-    /// For a new app or job.
+    /// Creates an editor for a new app or job.
     pub fn blank(api: Api) -> Editor {
         let definition = match api {
             Api::Marathon => json!({ "instances": 1, "cpus": 0.1, "mem": 128 }),
@@ -93,9 +94,9 @@ impl Editor {
         }
     }
 
-    /// Reads a form that was sent.
+    /// Restores the editor from a submitted form.
     pub fn sent(api: Api, form: &Parameters) -> Editor {
-        // Browsers send the ends of lines as CR LF.
+        // Browsers submit line endings as CR LF.
         let text = |name: &str| form.get(name).replace("\r\n", "\n");
         let parsed = serde_json::from_str(form.get("definition"));
         // Keep showing the pod form while the JSON has a syntax error.

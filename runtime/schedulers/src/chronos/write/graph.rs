@@ -19,7 +19,8 @@ fn links(
     })
 }
 
-/// `is_extended` adds what Chronos lacks: the result `missed`, and lines `on,NAME,failure`.
+/// Formats the graph as CSV. `is_extended` adds Tepui's extensions to Chronos' format: the result
+/// `missed`, and lines of the form `on,NAME,failure`.
 pub fn csv(jobs: Vec<Arc<JobStatus>>, is_extended: bool) -> Response {
     let links = links(jobs.clone(), |parent, child| {
         format!("link,{parent},{child}\n")

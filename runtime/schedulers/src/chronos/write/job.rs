@@ -1,4 +1,5 @@
-//! A job as Chronos shows it: its definition with its counters. Posting it changes nothing.
+//! Formats a job as Chronos does: its definition plus its counters. Posting this JSON back leaves
+//! the job unchanged.
 
 use serde_json::{Value, json};
 use tepui_core::time::Wall;
@@ -15,7 +16,8 @@ pub fn job(status: &JobStatus, default_user: &str) -> Value {
     shown["lastSuccess"] = json!(time(counters.last_success));
     shown["lastError"] = json!(time(counters.last_error));
     if status.job().trigger.schedule().is_some() {
-        // Chronos shows what is left of the schedule, not the text that was posted.
+        // Like Chronos, show the remaining schedule, which starts at the next run, instead of the
+        // text that was posted.
         shown["schedule"] = json!(status.schedule_text());
         shown["nextRun"] = json!(super::status::next_runs(status).next());
     }

@@ -14,7 +14,7 @@ use std::iter::{once, repeat_with};
 /// compressed.
 const CHUNK_BYTES: usize = 256 << 10;
 
-/// `open`, the items with commas between them, and `close`.
+/// Streams `open`, then the items separated by commas, then `close`.
 pub fn json<T: Send + 'static>(
     open: &str,
     items: Vec<T>,

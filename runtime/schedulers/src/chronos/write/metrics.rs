@@ -8,8 +8,8 @@ use std::sync::Arc;
 use tepui_http::server::prometheus::{head, sample};
 use tepui_jobs::{JobStatus, Metrics};
 
-/// Names, descriptions and values of the figures about all jobs. Counters end with `_total`, and
-/// start at zero with each leader.
+/// The name, description and value of each metric that covers all jobs. Counter names end with
+/// `_total`, and counters restart at zero with each leader.
 fn figures(all: &Metrics) -> [(&'static str, &'static str, f64); 13] {
     let results = all.results;
     let sum = all.lateness_sum;

@@ -91,7 +91,8 @@ pub fn detail(status: &JobStatus, waiting: &[Waiting], next: usize) -> Value {
     detail
 }
 
-/// An entry of `/calendar`, with at most `most` scheduled times. `None` if nothing is in `range`.
+/// Formats a job's entry in `/calendar`, with at most `most` scheduled times. Returns `None` if the
+/// job has no runs or scheduled times in `range`.
 pub fn between(status: &JobStatus, range: Range<Wall>, most: usize) -> Option<Value> {
     let next = status
         .next_run()
@@ -166,7 +167,7 @@ fn run(run: &Run) -> Value {
     })
 }
 
-/// A record without its attempts.
+/// Formats a finished run, without its attempts.
 fn result(record: &Record) -> Value {
     let (outcome, why) = match &record.outcome {
         Outcome::Succeeded => ("succeeded", None),

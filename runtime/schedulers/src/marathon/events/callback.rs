@@ -20,7 +20,7 @@ pub(crate) fn address(text: &str) -> Result<(Url, HeaderMap), String> {
 
 /// Runs until the mailbox is closed.
 pub async fn deliver(http: Arc<Http>, url: String, mailbox: Arc<Mailbox>) {
-    // The URL was checked when it was stored.
+    // This does not fail, because the URL was validated when it was stored.
     let Ok((url, headers)) = address(&url) else {
         return;
     };
@@ -48,7 +48,8 @@ async fn post(http: &Http, url: &Url, headers: &HeaderMap, body: Bytes) -> Resul
     };
     let response = http.send(url, request).await;
     let status = response.map_err(|failure| failure.reason)?.status;
-    // Any other status means that the receiver saw the event. Sending it again would not help.
+    // Retry only after a server error. Any other status means that the receiver saw the event, so
+    // sending it again would not help.
     match status.is_server_error() {
         true => Err(format!("it returned {status}")),
         false => Ok(()),

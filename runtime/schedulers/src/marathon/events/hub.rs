@@ -14,7 +14,7 @@ use tepui_http::Http;
 use tepui_services::PathId;
 use tokio::task::AbortHandle;
 
-/// The most streams that may be open at once.
+/// The maximum number of event streams open at once.
 pub const STREAMS_MAX: usize = 256;
 
 /// An event type that Marathon lacks, so it is sent only to streams that request it explicitly.
@@ -23,10 +23,10 @@ pub const VOLUME_DELETED: &str = "volume_deleted_event";
 /// Which events a stream asked for.
 #[derive(Clone, Debug, Default)]
 pub struct Filter {
-    /// All types if it is empty.
+    /// The event types to send. Empty means all types.
     pub types: BTreeSet<String>,
     pub plans: PlanFormat,
-    /// The permissions of a client that may not see all apps.
+    /// The client's permissions, if it may see only some apps.
     pub limited: Option<Arc<Rights>>,
 }
 
@@ -42,7 +42,7 @@ impl Filter {
     }
 }
 
-/// Whether the plans of deployments contain the definitions before and after.
+/// Whether the deployment plans in events include the old and new app definitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum PlanFormat {
     #[default]
@@ -64,7 +64,7 @@ struct State {
     counts: Counts,
 }
 
-/// Figures for `/metrics`.
+/// Counters for `/metrics`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counts {
     pub streams: usize,
@@ -124,7 +124,8 @@ impl Hub {
         self.publish_about(&[], kind, at, keys);
     }
 
-    /// Like [`Hub::publish`], but also to the clients that may see all of `apps`.
+    /// Like [`Hub::publish`], for an event about `apps`. A client with limited permissions also
+    /// receives it if the client may see all of these apps.
     pub fn publish_about(
         &self,
         apps: &[&PathId],
@@ -179,8 +180,8 @@ impl Hub {
         }
         for (mailbox, _) in callbacks.values() {
             let json = full.get_or_init(|| render(PlanFormat::Full));
-            // Receivers reread the state on each event, so make sure that the newest event is
-            // delivered.
+            // If the mailbox is full, drop the queued events instead of the new one. Receivers
+            // reread the state on each event, so the newest event matters most.
             if !mailbox.push(json.clone()) {
                 counts.callback_overflows += 1;
                 mailbox.clear();

@@ -1,13 +1,13 @@
-//! The events that wait for one subscriber.
+//! The queue of events for one subscriber.
 
 use axum::body::Bytes;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use tokio::sync::Notify;
 
-/// The mailbox's capacity. It is in bytes because one step may emit 10,000 events, which must not
-/// overflow a fast reader. Subscribers share each event's bytes, so total memory only multiplies if
-/// they request different events.
+/// The mailbox's capacity. It limits bytes, not events, because one scheduler step may emit 10,000
+/// events, which must not overflow the mailbox of a fast reader. Subscribers share the bytes of
+/// each event, so total memory exceeds this limit only if they request different events.
 pub const BYTES_MAX: usize = 16 << 20;
 
 /// A bounded queue with one reader.
@@ -44,7 +44,7 @@ impl Mailbox {
         (state.events, state.bytes) = (VecDeque::new(), 0);
     }
 
-    /// Drops the waiting events, and ends the reader.
+    /// Drops the queued events, and makes the reader's `pop` return `None`.
     pub fn close(&self) {
         *self.state.lock() = State {
             is_closed: true,

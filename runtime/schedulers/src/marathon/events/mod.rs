@@ -26,9 +26,10 @@ const WAITING_MAX: usize = 500_000;
 pub struct Events {
     instance: Instance<Services>,
     hub: Arc<Hub>,
-    /// Created for the first callback, because it reads the host's certificates.
+    /// The HTTP client for callbacks. It is created lazily, because that reads the host's CA
+    /// certificates.
     http: OnceLock<Option<Arc<Http>>>,
-    /// Held from reading the stored callbacks until the hub has them, so that an older list cannot
+    /// Held while the stored callbacks are read and passed to the hub, so that an older list cannot
     /// replace a newer one.
     reloading: Mutex<()>,
 }
@@ -49,7 +50,7 @@ impl Events {
         &self.hub
     }
 
-    /// Starts and ends deliveries, so that they match the stored callbacks.
+    /// Starts and stops delivery tasks, so that they match the stored callback URLs.
     pub async fn reload_callbacks(&self) {
         let _reloading = self.reloading.lock().await;
         let urls = loop {

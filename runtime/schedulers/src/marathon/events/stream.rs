@@ -20,7 +20,7 @@ const HEARTBEAT: Duration = Duration::from_secs(10);
 /// Waiting events are joined into one write up to this size.
 const CHUNK_BYTES: usize = 64 * 1024;
 
-/// An open stream. Dropping it detaches it.
+/// An open event stream. Dropping it unsubscribes it from the hub.
 struct Reader {
     hub: Arc<Hub>,
     id: u64,
@@ -48,7 +48,8 @@ pub fn open(
         let message = format!("{STREAMS_MAX} event streams are open. Close one and try again.");
         Error::new(StatusCode::SERVICE_UNAVAILABLE, message)
     })?;
-    // Some clients and proxies report the answer only when the first bytes of its body arrive.
+    // Send an empty line immediately, because some clients and proxies do not report the response
+    // until its body starts.
     mailbox.push(Bytes::from_static(b"\r\n"));
     let reader = Reader {
         hub: Arc::clone(hub),

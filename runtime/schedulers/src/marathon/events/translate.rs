@@ -17,7 +17,7 @@ struct Publisher<'a> {
     apps: Vec<&'a PathId>,
 }
 
-/// The apps that an event tells about. Empty if it is about the scheduler or a group.
+/// The apps that an event concerns. Empty for an event about the scheduler or a group.
 fn apps_of(event: &Event) -> Vec<&PathId> {
     match event {
         Event::Status { task, .. }
@@ -193,7 +193,8 @@ impl Publisher<'_> {
     }
 }
 
-/// Clients of Marathon 0.13 read `taskId`, and later ones `instanceId`.
+/// Writes both ids, because clients of Marathon 0.13 read `taskId`, while later clients read
+/// `instanceId`.
 fn ids(json: &mut Object<'_>, task: &Task) {
     json.put("appId", task.app_id().as_str());
     json.put("taskId", task.id.as_str());

@@ -1,5 +1,5 @@
-//! Imports applications and groups. The API here reads the forms of Marathon 0.13 to 1.9, so
-//! definitions are passed on as they are.
+//! Imports apps and groups. Tepui's API accepts the formats of Marathon 0.13 to 1.9, so definitions
+//! are passed on unchanged.
 
 use super::Flags;
 use super::definitions::{Definitions, service_ports};
@@ -20,7 +20,7 @@ const STATUS_KEYS: [&str; 6] = [
     "versionInfo",
 ];
 
-/// The definitions of the source, and what exists here.
+/// The definitions in the source Marathon, and those that already exist in this cluster.
 pub struct Import<'a> {
     flags: &'a Flags,
     target: Server,
@@ -57,7 +57,8 @@ impl<'a> Import<'a> {
     }
 
     pub(crate) async fn apply(&self, rows: &mut Vec<Row>) -> Result<(), String> {
-        // Groups come first, because their dependencies order the start of their applications.
+        // Create the groups first, because their dependencies determine the order in which their
+        // apps start.
         self.create_groups(rows).await?;
         self.create_pods(rows).await?;
         let mut changes = Vec::new();
@@ -80,8 +81,9 @@ impl<'a> Import<'a> {
         Ok(())
     }
 
-    /// Refuses apps whose service ports are already taken. Every Marathon assigns the same ports,
-    /// and a load balancer can give a port to only one app.
+    /// Refuses apps whose service ports are already taken in this cluster. Conflicts are likely
+    /// because every Marathon assigns ports from the same range, and a load balancer can route a
+    /// port to only one app.
     fn refuse_taken_ports(&self, changes: &mut Vec<Change>, rows: &mut Vec<Row>) {
         let taken = self.here.own_ports(&self.source);
         changes.retain(|(app, row)| {
@@ -96,8 +98,9 @@ impl<'a> Import<'a> {
         });
     }
 
-    /// Falls back to only scaling up the apps whose new definitions were refused on `--resume`. The
-    /// old cluster is already stopped, so they would otherwise run nowhere.
+    /// With `--resume`, scales up the apps whose new definitions were refused, and keeps their
+    /// existing definitions. The old cluster is already stopped, so these apps would otherwise run
+    /// nowhere.
     fn keep_definitions(&self, rows: &mut Vec<Row>) -> Vec<Change> {
         let keep = |row: &Row| {
             let here = self.here.apps.get(&row.name)?;
@@ -160,7 +163,8 @@ impl<'a> Import<'a> {
             if id == "/" || !self.is_chosen(id) || (has_apps && !has_dependencies) {
                 continue;
             }
-            // A group may exist here only as the parent of something that was imported earlier.
+            // The group may already exist without its dependencies, because importing an app also
+            // creates its parent groups. In that case, still set the dependencies.
             let here = self.here.groups.get(id);
             if here.is_some_and(|here| !has_dependencies || *here != json!([])) {
                 rows.push(Row::new("group", id, Verdict::Exists, "exists here"));
@@ -228,7 +232,7 @@ impl<'a> Import<'a> {
             app["instances"] = json!(0);
             note = format!("suspended; {note} in Marathon");
         }
-        // The whole definition is sent again: it may have changed since the first import.
+        // Send the whole definition again, because it may have changed since the first import.
         if here.is_some() {
             return Some((app, Row::new("app", id, Verdict::Resumed, note)));
         }
@@ -260,8 +264,8 @@ impl<'a> Import<'a> {
                 &list[..],
             ) {
                 (Ok(hints), _) => {
-                    // Take the hints only once, since the real request repeats those of the dry
-                    // run.
+                    // Collect the hints from only one of the two requests, because the real request
+                    // returns the same hints as the dry run.
                     if dry_run == self.flags.dry_run {
                         for (_, row) in &mut list {
                             add_hints(row, &hints);
@@ -291,7 +295,7 @@ fn add_hints(row: &mut Row, hints: &[String]) {
     }
 }
 
-/// The application without its status.
+/// Returns an app's definition, without its status fields.
 fn definition_of(app: &Value) -> Option<Value> {
     let mut keys = app.as_object()?.clone();
     // Marathon 0.13 stores an empty command to mean the image's own command.

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The content of a tree of groups, by id.
+/// All apps and groups in a group tree, by id.
 #[derive(Debug, Default)]
 pub struct Definitions {
     pub apps: BTreeMap<String, Value>,
@@ -64,7 +64,7 @@ impl Definitions {
         let of_groups = above.filter_map(|group| self.groups.get(group));
         let own = app.get("dependencies");
         let lists = of_groups.chain(own).filter_map(Value::as_array);
-        // Marathon answers with absolute ids.
+        // Marathon returns dependencies as absolute ids, so they need no resolving.
         lists.flatten().filter_map(Value::as_str).find_map(|named| {
             let below = format!("{named}/");
             let member = apps.range(below.clone()..).next();
@@ -74,7 +74,7 @@ impl Definitions {
     }
 }
 
-/// The service ports that a definition names, in the forms of all versions.
+/// Returns the service ports in a definition, in the format of any Marathon version.
 pub fn service_ports(app: &Value) -> BTreeSet<u64> {
     let places = [
         ("/ports", ""),

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 const LISTS: [&str; 2] = ["/scheduler/jobs", "/v1/scheduler/jobs"];
 
-/// The jobs of the source, and those that exist here, by name.
+/// The jobs in the source Chronos, and those that already exist in this cluster, by name.
 pub struct Import<'a> {
     flags: &'a Flags,
     target: Server,
@@ -95,7 +95,8 @@ impl<'a> Import<'a> {
         if self.flags.suspended || is_disabled(job) {
             return format!("disabled; {when}");
         }
-        // Chronos advances a schedule's start after each run, so a start in the past was never run.
+        // Chronos advances a schedule's start after each run, so a start in the past means that the
+        // source never ran that scheduled time.
         let Some(due) = crate::chronos::skipped_start(job, verdict == Verdict::Resumed) else {
             return when;
         };
@@ -125,7 +126,7 @@ fn parents(job: &Value) -> impl Iterator<Item = &str> {
     parents.filter_map(Value::as_str)
 }
 
-/// All names, each after its parents. The jobs of cycles come last.
+/// Sorts the job names so that each comes after its parents. Jobs in a dependency cycle come last.
 fn parents_first(jobs: &BTreeMap<String, Value>) -> Vec<&str> {
     let mut children: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     let mut waiting: BTreeMap<&str, usize> = BTreeMap::new();

@@ -65,7 +65,7 @@ impl Server {
         })
     }
 
-    /// Marks one of our own schedulers. Only these receive the user's token.
+    /// Marks the server as a scheduler of this cluster. Only such servers receive the user's token.
     pub fn in_cluster(self) -> Server {
         let http = self.http.in_cluster(Expect::Scheduler);
         Server { http, ..self }
@@ -148,7 +148,7 @@ impl Server {
     }
 }
 
-/// The text of an error of either API.
+/// Extracts the message from a Marathon or Chronos error response.
 fn reason(status: StatusCode, body: &[u8]) -> String {
     let error: Value = serde_json::from_slice(body).unwrap_or_default();
     let details = error["details"]

@@ -1,8 +1,8 @@
-//! What the command prints.
+//! Formats the table that `tepui import` prints.
 
 use std::fmt::Write;
 
-/// Longer names do not make their column wider.
+/// The maximum width of the name column. Longer names do not widen it.
 const NAME_WIDTH_MAX: usize = 60;
 
 /// What happened to one definition.
@@ -35,7 +35,7 @@ impl Row {
     }
 }
 
-/// The rows by kind and name, and their sums.
+/// Formats the rows, sorted by kind and name, followed by their totals.
 pub fn render(rows: &[Row], dry_run: bool) -> String {
     let word = |verdict| match (verdict, dry_run) {
         (Verdict::Created, false) => "created",

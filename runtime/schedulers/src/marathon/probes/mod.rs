@@ -17,13 +17,14 @@ use tokio::sync::Semaphore;
 /// request queue.
 const RUNNING_MAX: usize = 512;
 
-/// If more probes wait, they are dropped, and the scheduler requests them again later.
+/// The maximum number of queued probes. Additional probes are dropped, and the scheduler requests
+/// them again later.
 const WAITING_MAX: usize = 200_000;
 
-/// The rest of a response's body is not read.
+/// The maximum number of bytes read from a probe's response body.
 const BODY_BYTES_MAX: usize = 4096;
 
-/// Makes probes until the instance ends.
+/// Starts a tokio task that runs the requested probes until the instance stops.
 pub fn start(instance: &Instance<Services>) {
     let subscribe = |instance: &Instance<Services>| -> Subscription<Output> {
         instance.subscribe(WAITING_MAX, None, |output| {
@@ -75,7 +76,7 @@ struct Prober {
 impl Prober {
     fn new() -> Prober {
         let tls = tls::unverified();
-        // Each probe has its own time limit.
+        // Effectively disable the client's timeouts, because each probe enforces its own.
         let unlimited = Duration::from_secs(24 * 3600);
         let timeouts = Timeouts {
             response: unlimited,
@@ -164,6 +165,7 @@ impl Prober {
     }
 }
 
+/// Whether an error is caused by this host running out of resources, not by the task.
 /// `AddrNotAvailable` means that all local ports are in use.
 fn is_local(error: &io::Error) -> bool {
     use io::ErrorKind::{AddrNotAvailable, OutOfMemory};

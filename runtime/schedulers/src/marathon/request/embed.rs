@@ -1,9 +1,9 @@
-//! The parameter `embed`, which adds parts to an answer.
+//! The query parameter `embed`, which requests optional parts of a response.
 
 use super::Query;
 use tepui_services::AppView;
 
-/// The parts that are added to each application.
+/// The optional parts to include for each app.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Embed {
     pub counts: bool,
@@ -15,12 +15,12 @@ pub struct Embed {
     /// The key `tepui`, with facts that Marathon does not report. marathon-python rejects unknown
     /// keys, so it is sent only on request.
     pub tepui: bool,
-    /// Pods are listed among the apps, as they are with `tepui`.
+    /// Whether pods are listed among the apps. `tepui` has this effect too.
     pub pods: bool,
 }
 
 impl Embed {
-    /// What lists of applications always contain.
+    /// The parts that are always included in a list of apps.
     pub fn of_lists() -> Embed {
         Embed {
             counts: true,
@@ -29,7 +29,7 @@ impl Embed {
         }
     }
 
-    /// What the answer for one application always contains.
+    /// The parts that are always included in the response for a single app.
     pub fn of_one() -> Embed {
         Embed {
             tasks: true,
@@ -67,7 +67,7 @@ impl Embed {
     }
 }
 
-/// The parts of a group.
+/// The optional parts to include for a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupEmbed {
     pub groups: bool,

@@ -22,7 +22,7 @@ impl Query {
         self.all(name).next()
     }
 
-    /// A boolean in any case: marathon-python sends `True`.
+    /// Parses a boolean parameter. It is case-insensitive, because marathon-python sends `True`.
     pub fn flag(&self, name: &str, default: bool) -> Result<bool, Error> {
         match self.text(name) {
             None => Ok(default),

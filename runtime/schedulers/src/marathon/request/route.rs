@@ -25,7 +25,7 @@ pub enum Route {
     DeleteTasks,
     Deployments,
     Deployment(String),
-    /// A deployment, and `pause`, `resume` or `promote`.
+    /// A deployment id, and the action: `pause`, `resume` or `promote`.
     Control(String, String),
     Moves,
     Volumes,
@@ -69,7 +69,7 @@ impl Route {
         if segments.iter().any(|part| matches!(*part, "." | "..")) {
             return None;
         }
-        // The command line of DC/OS sends this prefix.
+        // Strip the prefix that the DC/OS command line adds.
         let segments = segments
             .strip_prefix(&["service", "marathon"])
             .unwrap_or(&segments);

@@ -128,7 +128,7 @@ mod tests {
             assert!(matches(text), "{text}");
         }
         assert!(matches("env in (dev, prod),env notin(test)"));
-        // A negation also needs the label.
+        // Even a negated condition fails if the label does not exist.
         for text in ["tier", "tier!=web", "tier notin (a)", "env,env==dev"] {
             assert!(!matches(text), "{text}");
         }

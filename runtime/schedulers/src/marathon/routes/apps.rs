@@ -16,7 +16,7 @@ use tepui_core::access::Action;
 use tepui_formats::marathon::read::{self, Problems};
 use tepui_services::{App, AppView, Change, Mode, Request, Version};
 
-/// The parameters that choose apps from a list.
+/// The query parameters that filter a list of apps.
 struct Filter {
     id: String,
     cmd: Option<String>,
@@ -46,7 +46,7 @@ impl Filter {
     }
 }
 
-/// The apps in a group and below it, as a list under `key`.
+/// Responds with the apps in a group and its subgroups, as a JSON list under `key`.
 pub async fn list(call: &Call, group: &str, key: &'static str) -> Answer {
     let group = existing("Group", group)?;
     let filter = Filter::of(&call.query)?;
@@ -122,7 +122,8 @@ pub async fn list(call: &Call, group: &str, key: &'static str) -> Answer {
 
 /// Whether an app with the status `own` matches one of the comma-separated `words`.
 fn has_status(view: &AppView, own: &str, words: &str) -> bool {
-    // There are seven words. The bound limits the work for a very long parameter.
+    // Check at most seven words, since there are only seven valid ones. This limits the work for a
+    // very long parameter.
     let mut words = words.split(',').take(7);
     words.any(|word| word == own || word == "setback" && has_failed_deployment(view))
 }

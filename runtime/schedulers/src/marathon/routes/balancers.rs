@@ -1,5 +1,5 @@
-//! `/v2/balancers`: the load balancers that must remove a task before it is killed. Marathon has no
-//! such path.
+//! `/v2/balancers`: registers load balancers, which must stop routing to a task before the
+//! scheduler kills it. Marathon has no such path.
 
 use super::call::{Answer, Call, json};
 use crate::marathon::write;
@@ -26,7 +26,8 @@ pub async fn report(call: &Call) -> Answer {
         let root = problems.root(body);
         let name = root.at("name").required().string().unwrap_or_default();
         let removed = root.at("removed").strings();
-        // Ignore an invalid id, just like the id of a task that has finished.
+        // Skip invalid task ids instead of rejecting the request. The ids of finished tasks are
+        // ignored too.
         let removed = removed
             .iter()
             .filter_map(|id| TaskId::new(id).ok())

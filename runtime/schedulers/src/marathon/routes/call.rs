@@ -109,7 +109,8 @@ impl Call {
     /// Makes a change with the request's parameters `force` and `dryRun`.
     pub async fn change(&self, change: impl Into<PendingChange>) -> Result<Changed, Error> {
         let change = change.into();
-        // In Marathon, this one request has a different default for `force`.
+        // As in Marathon, `force` defaults to true when an app is deleted, and to false for all
+        // other changes.
         let deletes_app = matches!(change, PendingChange::Complete(Change::DeleteApp(_)));
         let force = self.query.flag("force", deletes_app)?;
         let dry_run = self.is_dry_run()?;
@@ -130,8 +131,9 @@ impl Call {
         if !dry_run {
             self.hints.log();
         }
-        // A change of labels restarts no task, so it causes no status event. Send `api_post_event`
-        // for groups and rollbacks too, or marathon-lb would miss the change.
+        // Send `api_post_event` for group changes and rollbacks too. If they change only labels, no
+        // task restarts and no status event is sent, so marathon-lb would otherwise miss the
+        // change.
         let others = if changed.apps.is_empty() {
             changed.deployment.apps.iter()
         } else {
@@ -183,7 +185,8 @@ impl Call {
         }
     }
 
-    /// Refuses a change that adds a setting which an instance of an earlier release would drop.
+    /// Refuses a change that adds a new setting while some nodes run an earlier release, which
+    /// would drop that setting.
     async fn refuse_newest_settings(
         &self,
         change: PendingChange,
@@ -217,12 +220,14 @@ impl Call {
         Err(Error::invalid_at("/", text))
     }
 
-    /// Refuses a request whose result an instance of the previous release would ignore.
+    /// Fails while any master or scheduler instance runs the previous release. Call this for
+    /// requests whose result that release would ignore.
     pub fn require_upgraded(&self) -> Result<(), Error> {
         refuse_if_older(self.api.instance.status().has_older_nodes)
     }
 
-    /// Refuses a request whose result an instance of a release before 0.2.0 would ignore.
+    /// Fails while any master or scheduler instance runs a release before 0.2.0. Call this for
+    /// requests whose result such a release would ignore.
     pub fn require_release_0_2(&self) -> Result<(), Error> {
         refuse_if_older(self.api.instance.status().has_nodes_before_0_2())
     }
@@ -232,7 +237,8 @@ impl Call {
         let removes = matches!(change, Change::DeleteApp(_) | Change::DeleteGroup(_));
         let wipes = removes && self.query.flag("wipe", false)? && !self.is_dry_run()?;
         let changed = self.change(change).await?;
-        // Without steps, nothing was removed, and the version belongs to an earlier change.
+        // Wipe only if the deployment has steps. Otherwise nothing was removed, and its version
+        // would identify the volumes of an earlier change.
         if wipes && !changed.deployment.steps.is_empty() {
             (self.ask(Request::WipeRemoved(changed.deployment.version))).await?;
         }
@@ -316,7 +322,7 @@ pub fn json(body: Vec<u8>) -> Response {
     ([(header::CONTENT_TYPE, "application/json")], body).into_response()
 }
 
-/// Runs `work` on another thread if it handles many bytes.
+/// Runs `work` on another thread if it processes many bytes, and otherwise inline.
 pub async fn aside<T: Send + 'static>(
     bytes: usize,
     work: impl FnOnce() -> T + Send + 'static,
@@ -340,7 +346,8 @@ fn setting_added_in_0_3(before: Option<&App>, after: &App) -> Option<&'static st
 /// Returns the first setting that the change adds and that releases before 0.2.0 do not support.
 fn added_setting(before: Option<&App>, after: &App) -> Option<&'static str> {
     let sizes = |app: &App| (app.cpus, app.mem, app.disk, app.persistent_volumes());
-    // An earlier release would kill the task, and the resized task would never fit its reservation.
+    // Resizing an app with persistent volumes counts as a new setting. An earlier release would
+    // kill the task, and the resized task would never fit into the existing reservation.
     if before.is_some_and(|before| before.is_resident() && sizes(before) != sizes(after)) {
         return Some("another size");
     }

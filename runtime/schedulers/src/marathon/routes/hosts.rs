@@ -1,7 +1,7 @@
 //! Prevents a team from supplying its own certificate for another team's host name.
 //!
-//! A running load balancer keeps the first certificate for each name, but a newly started one
-//! cannot tell which was first.
+//! The scheduler must enforce this. A running load balancer keeps the first certificate that it saw
+//! for each name, but a newly started one cannot tell which certificate came first.
 
 use crate::rights::{TLS_SECRET, secret_name};
 use std::collections::BTreeMap;
@@ -40,14 +40,16 @@ impl Hosts {
             .filter_map(|label| Some((label.key, label.value?)))
             .collect();
         let claims = hosts(&labels).filter_map(|(host, secret)| Some((host, secret?)));
-        // Two ports may name different secrets for one host.
+        // Collect a list per host, because two ports may use different secrets for the same host
+        // name.
         let mut secrets: BTreeMap<String, Vec<&str>> = BTreeMap::new();
         claims.for_each(|(host, secret)| secrets.entry(host).or_default().push(secret));
         if secrets.is_empty() {
             return Ok(());
         }
         let apps = || self.0.iter().map(|definition| &*definition.app);
-        // Otherwise any team could block updates of this app by claiming its host name.
+        // Skip the host names for which this app already has a certificate. Otherwise another team
+        // could block updates of this app by claiming the same name later.
         let own = apps().filter(|app| app.id == *id);
         for (host, _) in own
             .flat_map(|app| hosts(&app.labels))

@@ -7,7 +7,7 @@ use crate::marathon::error::Error;
 use crate::marathon::write::{self, Object};
 use axum::http::StatusCode;
 
-/// Clients choose the forms of their requests by this number.
+/// The Marathon version that the API reports. Clients use it to choose their request formats.
 const MARATHON_VERSION: &str = "1.4.13";
 
 pub fn leader(api: &Api) -> Answer {
@@ -18,7 +18,8 @@ pub fn leader(api: &Api) -> Answer {
     Ok(json(write::object(|json| json.put("leader", leader))))
 }
 
-/// For load balancers that send requests only to the leader.
+/// Reports whether this instance is the leader, for load balancers that route requests only to the
+/// leader.
 pub fn leads(api: &Api) -> Answer {
     if api.instance.leads() {
         leader(api)
@@ -48,12 +49,13 @@ pub async fn abdicate(call: &Call) -> Answer {
     })))
 }
 
-/// marathon-python accepts only a fixed list of keys in each part.
+/// Handles `/v2/info`. Do not add keys: marathon-python accepts only a fixed list of keys in each
+/// section.
 pub async fn info(call: &Call) -> Answer {
     let api = &*call.api;
     let leader = api.instance.leader().ok_or(Unavailable::NotLeading)?;
     let mut callbacks = call.read(|services, _| services.callbacks()).await?;
-    // A callback's URL may contain a password.
+    // Show callback URLs only to administrators, because a URL may contain a password.
     callbacks.retain(|_| call.caller.rights().is_admin());
     let (host, port) = api.instance.address().rsplit_once(':').unwrap_or_default();
     Ok(json(write::object(|json| {

@@ -7,10 +7,10 @@ use axum::response::{IntoResponse, Response};
 use serde_json::{Map, json};
 use tepui_http::server::prometheus::{head, sample};
 
-/// The prefix of names up to Marathon 1.6.
+/// The prefix of metric names up to Marathon 1.6.
 const OLD: &str = "service.mesosphere.marathon";
 
-/// A metric with its name since Marathon 1.7, which ends with `.gauge` or `.counter`.
+/// A metric. `name` is its name since Marathon 1.7, which ends with `.gauge` or `.counter`.
 struct Metric {
     name: &'static str,
     old_name: Option<&'static str>,

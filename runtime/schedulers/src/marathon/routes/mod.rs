@@ -37,7 +37,7 @@ use std::sync::Arc;
 use std::time::Instant;
 use tepui_services::{Mode, Services};
 
-/// Marathon sends these with every answer.
+/// The headers that Marathon sends with every response.
 const HEADERS: [(&str, &str); 5] = [
     ("cache-control", "no-cache, no-store, must-revalidate"),
     ("pragma", "no-cache"),

@@ -1,8 +1,9 @@
-//! A change between its HTTP request and the scheduler's step.
+//! A change that was parsed from an HTTP request, but not yet passed to the scheduler.
 //!
-//! Partial updates and the check of permissions depend on the current definitions. Both happen in
-//! the scheduler's loop immediately before the step, so concurrent updates of different fields do
-//! not overwrite each other. The scheduler and its recording receive only the result.
+//! Applying a partial update and checking permissions both depend on the current definitions. They
+//! therefore run in the scheduler's loop, immediately before the scheduler handles the change, so
+//! that concurrent updates of different fields do not overwrite each other. The scheduler and its
+//! flight recording see only the resulting complete change.
 
 use super::rights::Guard;
 use crate::hints::Hints;
@@ -62,7 +63,7 @@ pub struct PendingRequest {
 }
 
 impl PendingRequest {
-    /// The request for the next step of `services`.
+    /// Builds the scheduler request from the current state of `services`.
     pub fn prepare(self, services: &Services, now: Now, hints: &Hints) -> Result<Request, Error> {
         let PendingRequest {
             change,

@@ -57,7 +57,8 @@ pub async fn put(call: &Call, id: Option<&str>) -> Answer {
     call.deployed(&changed, changed.created.then_some(location), Some(body))
 }
 
-/// The requests for one pod. The route allows the request's method.
+/// Handles the requests for one pod. The caller has already checked that the route allows the
+/// request's method.
 pub async fn of_one(call: &Call, id: &str, part: &PodPart) -> Answer {
     if call.head.method == Method::PUT {
         return put(call, Some(id)).await;
@@ -114,7 +115,7 @@ pub async fn of_one(call: &Call, id: &str, part: &PodPart) -> Answer {
 async fn kill(call: &Call, view: &AppView, ids: &[String], is_one: bool) -> Answer {
     call.refuse_dry_run()?;
     let wipe = call.query.flag("wipe", false)?;
-    // Wiping destroys the data of a pod.
+    // Wiping destroys the pod's data, so it requires more than the permission to kill tasks.
     let action = if wipe {
         Action::UpdateApps
     } else {

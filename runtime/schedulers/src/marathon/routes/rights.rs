@@ -15,7 +15,7 @@ use tepui_node::access::{Caller, Need};
 use tepui_services::{Affected, Change, Group, PathId, Selection};
 use tepui_workload::TaskSpec;
 
-/// A path for each [`Route`], for the list of a server's routes.
+/// One example path for each [`Route`], for the server's list of routes.
 pub const PATHS: [&str; 39] = [
     "/v2/apps",
     "/v2/apps/{id}",
@@ -66,7 +66,9 @@ pub fn need(head: &Parts) -> Option<Need> {
         Route::Ping | Route::Leads if reads => Need::Public,
         Route::Metrics | Route::Prometheus if reads => Need::Whole(Action::GetEndpoints),
         Route::Leader | Route::Info | Route::Plugins if reads => Need::Partly(Action::ViewCluster),
-        // A callback receives the events of all apps, and makes the scheduler send requests.
+        // These routes are only for administrators, apart from the reads allowed above. A callback
+        // subscription, for example, receives the events of all apps, and makes the scheduler send
+        // requests.
         Route::Subscriptions
         | Route::Ping
         | Route::Leads
@@ -75,11 +77,11 @@ pub fn need(head: &Parts) -> Option<Need> {
         | Route::Leader
         | Route::Info
         | Route::Plugins => return None,
-        // A load balancer must see all apps. It can only delay kills, and scale apps within their
-        // bounds.
+        // A load balancer needs to view all apps. No further permission is required, because it can
+        // only delay kills and scale apps within their configured bounds.
         Route::Balancers => Need::Whole(Action::ViewApps),
-        // The permission to kill tasks is not enough for these routes, so a refusal must not
-        // suggest it.
+        // Require the permission to update apps already here. With the usual check for killing
+        // tasks, a refusal would name a permission that is not enough for these routes.
         Route::Volumes | Route::Volume(_) | Route::SetAside(_) | Route::Attach if !reads => {
             Need::Partly(Action::UpdateApps)
         }
@@ -112,7 +114,8 @@ pub fn need(head: &Parts) -> Option<Need> {
         | Route::PodStatuses
         | Route::Pod(..) => match reads {
             true => Need::Partly(Action::ViewApps),
-            // Every permission that changes apps includes killing tasks.
+            // Require only the permission to kill tasks here, because every other permission that
+            // changes apps includes it.
             false => Need::Partly(Action::KillTasks),
         },
     })
@@ -132,8 +135,8 @@ pub fn sees(caller: &Caller, id: &PathId) -> bool {
     caller.may(Action::ViewApps, &Object::app(id.as_str()))
 }
 
-/// Removes the apps that the caller may not see, and the groups that then show nothing. Returns
-/// whether anything is left.
+/// Removes the apps that the caller may not see, and the groups that become empty. Returns whether
+/// anything is left.
 fn prune(caller: &Caller, group: &mut Group) -> bool {
     if caller.may(Action::ViewApps, &Object::app(&all_in(&group.id))) {
         return true;
@@ -163,8 +166,8 @@ impl Call {
         decided.map_err(|refusal| forbidden(refusal.message))
     }
 
-    /// Requires and audits administrator permission, for a request that the gate has already
-    /// restricted to administrators.
+    /// Checks for administrator permission and writes the audit log entry. The request gate has
+    /// already restricted these routes to administrators.
     pub fn require_admin(&self) -> Result<(), Error> {
         let decided = self.caller.decide(Action::Administer, &Object::CLUSTER);
         decided.map_err(|refusal| forbidden(refusal.message))
@@ -227,7 +230,8 @@ impl Call {
         apps.try_for_each(|app| self.require(Action::UpdateApps, &app.id))
     }
 
-    /// The guard for the result of a change; `None` if the caller may do everything.
+    /// Returns the [`Guard`] that checks the effects of a change, or `None` if the caller has all
+    /// permissions.
     pub async fn guard(&self) -> Result<Option<Guard>, Error> {
         if self.caller.rights().is_admin() {
             return Ok(None);
@@ -264,7 +268,8 @@ impl Guard {
 
     fn check_app(&self, id: &PathId, outlines: &[TaskSpec]) -> Result<(), String> {
         let object = Object::app(id.as_str());
-        // `Call::check` has audited the change, so only a refusal gets a line here.
+        // `Call::check` has already audited the change. Call `decide`, which writes to the audit
+        // log, only for a refusal.
         if !self.caller.may(Action::UpdateApps, &object) {
             let decided = self.caller.decide(Action::UpdateApps, &object);
             return decided.map_err(|refusal| refusal.message);

@@ -18,8 +18,8 @@ pub fn stream(call: &Call) -> Answer {
         &call.client(),
         hangup.unwrap_or_default(),
     )?;
-    // Streams are closed when the term ends. A stream opened after that would never receive an
-    // event.
+    // Check the leadership again. Streams are closed when this instance's term ends, but one opened
+    // just after that would stay open and never receive an event.
     match call.api.instance.leads() {
         true => Ok(stream),
         false => Err(Unavailable::NotLeading.into()),

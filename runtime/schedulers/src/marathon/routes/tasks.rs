@@ -114,7 +114,7 @@ async fn kill(call: &Call, tasks: Selection) -> Answer {
         return call.deploy(Change::KillAndScale(tasks)).await;
     }
     call.refuse_dry_run()?;
-    // Wiping destroys the data of an app.
+    // Wiping destroys the app's data, so it requires more than the permission to kill tasks.
     let action = if wipe {
         Action::UpdateApps
     } else {

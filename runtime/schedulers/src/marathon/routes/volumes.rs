@@ -1,5 +1,5 @@
-//! `/v2/volumes`: the persistent volumes of apps, and those that are kept. Marathon has no such
-//! path.
+//! `/v2/volumes`: the persistent volumes of apps, including detached volumes that the scheduler
+//! retains, such as those of destroyed apps. Marathon has no such path.
 
 use super::call::{Answer, Call, aside, existing, json};
 use super::rights::sees;
@@ -130,7 +130,8 @@ pub async fn wipe(call: &Call, key: &str) -> Answer {
 pub async fn set_aside(call: &Call, key: &str) -> Answer {
     call.refuse_dry_run()?;
     call.require_volume(key)?;
-    // The previous release would let the volume expire.
+    // A scheduler of the previous release would delete the detached volume when its retention
+    // period expires.
     call.require_upgraded()?;
     call.ask(Request::SetAside(key.into())).await?;
     Ok(json(b"{}".to_vec()))

@@ -66,7 +66,7 @@ fn samples() -> Vec<Value> {
     ]
 }
 
-/// Whether every value of `part` is in `whole`, at the same place.
+/// Whether every value in `part` also appears in `whole`, at the same JSON path.
 pub(super) fn contains(whole: &Value, part: &Value) -> bool {
     match part {
         Value::Object(keys) => keys.iter().all(|(key, part)| contains(&whole[key], part)),

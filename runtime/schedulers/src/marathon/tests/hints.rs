@@ -1,11 +1,12 @@
-//! What Marathon 1.9 normalises is accepted, and what loses its effect gets a hint.
+//! Tests that definitions which Marathon 1.9 normalises are accepted, and that settings which lose
+//! their effect produce a hint.
 
 use super::definitions::contains;
 use super::{Api, Reply};
 use serde_json::{Value, json};
 
-/// Three lines for each case: keys that are added to an app, a part of what is stored, and a part
-/// of the only hint.
+/// Each case has three lines: the keys to add to an app, a part of the definition that must be
+/// stored, and a substring of the only expected hint.
 const CASES: &str = r#"
 {"ports": [91], "container": {"docker": {"image": "i", "network": "BRIDGE", "portMappings": [{}]}}}
 {"ports": [10000]}

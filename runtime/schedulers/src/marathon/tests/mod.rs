@@ -1,4 +1,5 @@
-//! The API over a real scheduler that has no cluster: deployments start, and tasks wait for offers.
+//! Tests the API on a real scheduler without a cluster. Deployments start, but their tasks never
+//! receive offers.
 
 mod definitions;
 mod hints;
@@ -57,7 +58,7 @@ impl Api {
         crate::instance::alone("leader:8080", services.unwrap())
     }
 
-    /// `line` is a method and a path.
+    /// Sends a request. `line` is the method and the path, separated by a space.
     async fn open(&self, line: &str, body: String) -> Response {
         let (method, path) = line.split_once(' ').unwrap();
         let request = Request::builder().method(method).uri(path);

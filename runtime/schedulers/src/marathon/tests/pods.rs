@@ -5,7 +5,7 @@ use super::rights::both;
 use serde_json::{Value, json};
 use tepui_core::access::Verb;
 
-/// Every key that a pod can have, as it is written.
+/// A pod with every supported key, in the form that the API returns.
 const FULL: &str = r#"{
   "id": "/shop/p", "labels": {"a": "b"}, "user": "www", "role": "shop",
   "environment": {"A": "1", "B": {"secret": "s"}}, "secrets": {"s": {"source": "shop/s"}},
@@ -45,7 +45,8 @@ const FULL: &str = r#"{
   "executorResources": {"cpus": 0.25, "mem": 64, "disk": 20}
 }"#;
 
-/// The path of the error, and the keys that are added to the second container.
+/// Invalid pods. Each case has the expected error path, and the keys to add to the second
+/// container.
 const INVALID: &str = r#"
 /containers                       {"name": "a"}
 /containers(1)/name               {"name": "a_b"}

@@ -1,9 +1,9 @@
-//! Bad input: each error names its place, and nothing changes.
+//! Tests invalid input. Each error must identify the invalid field, and nothing may change.
 
 use super::Api;
 use serde_json::{Value, json};
 
-/// Keys that are added to a valid app, and the path of the error, one case in each line.
+/// Invalid apps, one per line: the keys to add to a valid app, and the expected error path.
 const INVALID: &str = r#"
 /id                      {"id": "Web"}
 /id                      {"id": "/"}
@@ -113,7 +113,8 @@ async fn one_bad_app_refuses_the_whole_request() {
     let apps = json!([{ "id": "a", "cmd": "x" }, { "id": "b", "cmd": "x", "mem": -1 }]);
     let error = api.expect(422, "PUT /v2/apps", &apps).await;
     assert_eq!(error["details"][0]["path"], "/(1)/mem");
-    // The reader finds the second problem, and the scheduler the first.
+    // Both errors must be reported, although the parser finds the one in the second app, and the
+    // scheduler the one in the first.
     let both = json!([{ "id": "a" }, apps[1]]);
     let error = api.expect(422, "PUT /v2/apps", both).await;
     assert_eq!(error["details"][0]["path"], "/(0)");

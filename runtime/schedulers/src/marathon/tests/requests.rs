@@ -261,7 +261,8 @@ async fn changes_by_a_group_and_by_a_rollback_have_an_event_for_each_app() {
     let id = second["deploymentId"].as_str().unwrap();
     api.expect(200, &format!("DELETE /v2/deployments/{id}"), "")
         .await;
-    // The events are in the stream before the answers are sent.
+    // Events are queued on the stream before the change's response is sent, so they are already
+    // available.
     let chunk = stream.next().await.unwrap().unwrap();
     let lines = str::from_utf8(&chunk).unwrap().lines();
     let labels: Vec<Value> = lines

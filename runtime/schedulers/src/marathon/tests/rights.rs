@@ -9,7 +9,8 @@ use std::sync::Arc;
 use tepui_core::access::{Rights, Verb};
 use tepui_node::access::{Caller, How, Identity};
 
-/// The same scheduler for an administrator, and for the team of `/shop`.
+/// Two clients of the same scheduler: an administrator, and a team with permissions on `/shop`
+/// only.
 pub(super) fn both(verb: Verb) -> (Api, Api) {
     let router = crate::marathon::start(Api::instance(), Settings::default());
     let rights = Rights {
@@ -98,7 +99,7 @@ async fn a_team_changes_only_its_own_apps_and_gains_no_right_by_them() {
             json!({}),
         ),
         ("DELETE /v2/leader", json!({})),
-        // These would end a deployment that has an app of another team.
+        // These requests would cancel or override a deployment that includes another team's app.
         (&shared, json!({})),
         (&format!("{shared}?force=true"), json!({})),
         (
@@ -135,7 +136,8 @@ async fn a_team_changes_only_its_own_apps_and_gains_no_right_by_them() {
             .await;
         assert!(answer.to_string().contains(word), "{answer}");
     }
-    // What an administrator has allowed an app, the team can scale but not use for other commands.
+    // If an administrator lets an app run as root, the team can still scale it, but cannot change
+    // its command.
     let line = "PUT /v2/apps/shop/web?force=true";
     admin.expect(200, line, json!({ "user": "root" })).await;
     team.expect(200, line, json!({ "instances": 3 })).await;
@@ -200,7 +202,8 @@ async fn a_team_uses_neither_the_certificate_nor_the_host_name_of_another() {
     let why = put(&team, 403, "/shop/web", "a,Bank.example", Some("shop/tls")).await;
     assert!(why.contains("the certificate of bank.example"), "{why}");
     put(&team, 201, "/shop/web", "shop.example", Some("shop/tls")).await;
-    // A later claim of another team does not lock the app.
+    // If another team claims the same host name later, that must not block updates of the first
+    // app.
     put(&admin, 201, "/bank/late", "shop.example", None).await;
     put(&team, 200, "/shop/web", "shop.example", Some("shop/new")).await;
 }

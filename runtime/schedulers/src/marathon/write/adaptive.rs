@@ -6,7 +6,7 @@ use tepui_services::{
     AppView, DeploymentId, FailedDeployment, LoadView, Outcome, Phase, RolloutView,
 };
 
-/// The keys in an app's `tepui`.
+/// Writes the rollout and autoscaling keys of an app's `tepui` object.
 pub fn status(
     json: &mut Object<'_>,
     view: &AppView,

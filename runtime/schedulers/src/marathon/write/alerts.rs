@@ -1,4 +1,5 @@
-//! The volumes that need an operator, for `tepui status`. Their apps may have any status.
+//! Writes the volume problems that `tepui status` reports. They are included regardless of the
+//! status of their apps.
 
 use super::{Object, volume};
 use crate::marathon::volumes::{Alert, Measurements};
@@ -6,8 +7,8 @@ use tepui_services::{AppView, DataWarning, PathId};
 
 const ALERTS_MAX: usize = 1_000;
 
-/// At most one measured alert for each app, those about missing data first, and the scheduler's own
-/// warnings.
+/// The volume problems to report: at most one alert per app from polling the agents, with missing
+/// data listed first, plus the scheduler's own warnings.
 #[derive(Debug)]
 pub struct Alerts {
     measured: Vec<(PathId, Alert)>,

@@ -9,13 +9,14 @@ use tepui_services::{Action, AppDifference, Definition, Deployment, DeploymentVi
 /// events, and would overflow a subscriber's mailbox.
 const PLAN_APPS_MAX: usize = 200;
 
-/// The answer to a change.
+/// Writes the response to a change, which identifies the deployment that it started.
 pub fn started(json: &mut Object<'_>, deployment: &Deployment) {
     json.put("version", Timestamp::from(deployment.version));
     json.put("deploymentId", deployment.id.as_str());
 }
 
-/// Writes a deployment's steps. With `as_apps`, here and below, pods are written as apps.
+/// Writes a deployment's steps. In this and the following functions, `as_apps` means that pods are
+/// written as if they were apps.
 pub fn steps(json: &mut Object<'_>, deployment: &Deployment, as_apps: bool) {
     json.objects("steps", &deployment.steps, |json, actions| {
         step(json, deployment, actions, as_apps);
@@ -66,8 +67,8 @@ pub fn running(json: &mut Object<'_>, view: &DeploymentView, as_apps: bool) {
     json.put("totalSteps", deployment.steps.len());
 }
 
-/// The plan in events. Marathon's `original` and `target` contain all apps of the cluster. Here
-/// they contain those that the deployment changes.
+/// Writes the deployment plan that events include. In Marathon, `original` and `target` contain all
+/// apps of the cluster. Here they contain only the apps that the deployment changes.
 pub fn plan(json: &mut Object<'_>, deployment: &Deployment, with_definitions: bool) {
     json.put("id", deployment.id.as_str());
     json.put("version", Timestamp::from(deployment.version));

@@ -1,4 +1,5 @@
-//! What `tepui status` needs to know about all apps together.
+//! Writes the hints and the list of failing apps that `tepui status` needs. Both cover all apps,
+//! not only those listed.
 
 use super::Object;
 use super::status::Context;
@@ -13,7 +14,7 @@ const FAILING_MAX: usize = 1_000;
 
 #[derive(Debug)]
 pub struct Advice {
-    /// Valid apps that probably do not do what their authors meant, each with a sentence.
+    /// Apps that are valid but probably do not do what their authors intended, each with a warning.
     hints: Vec<(PathId, String)>,
     failing: Vec<PathId>,
 }

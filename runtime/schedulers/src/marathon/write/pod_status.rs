@@ -7,7 +7,8 @@ use tepui_core::time::Wall;
 use tepui_services::{AppView, Failure, Health, Pod, Task};
 use tepui_workload::{Network, Port, TaskAmounts};
 
-/// Marathon's `PodStatus`. `why` explains a pod that is not as it is defined.
+/// Writes Marathon's `PodStatus`. `why` is the reason if the pod's instances do not match its
+/// definition.
 pub fn status(json: &mut Object<'_>, view: &AppView, why: Option<&str>) {
     let app = &view.definition.app;
     let tasks = || view.tasks.values();
@@ -149,7 +150,8 @@ fn containers(json: &mut Object<'_>, task: &Task, pod: &Pod) {
     );
 }
 
-/// What an instance has in `tepui` when it is shown as a task.
+/// Writes the extra keys of a pod instance's `tepui` object, for responses that show the instance
+/// as a task.
 pub fn additions(json: &mut Object<'_>, task: &Task) {
     let Some(pod) = &task.definition.app.pod else {
         return;
@@ -174,7 +176,7 @@ pub fn additions(json: &mut Object<'_>, task: &Task) {
     );
 }
 
-/// Marathon's `Instance`, the answer to a kill.
+/// Writes Marathon's `Instance`, which is the response to a kill request.
 pub fn instance(json: &mut Object<'_>, task: &Task) {
     json.put("instanceId", task.id.as_str());
     json.object("agentInfo", |json| {

@@ -11,10 +11,10 @@ use tepui_core::model::TaskState;
 use tepui_core::words::counted;
 use tepui_services::{AppView, Task};
 
-/// The most hosts that a sentence names.
+/// The maximum number of hosts listed in one message.
 const HOSTS_NAMED: usize = 3;
 
-/// The ids of the agents that a request names.
+/// The agent ids in a request's `silentAgents` parameter.
 pub struct SilentAgents(BTreeSet<String>);
 
 impl SilentAgents {

@@ -35,8 +35,8 @@ impl Context {
     pub fn read(services: &Services, now: Now, embed: Embed, apps: &[AppView]) -> Context {
         let mut unsettled = BTreeMap::new();
         if embed.tepui {
-            // For many apps, use the queue, whose total work is bounded. `why` examines every agent
-            // for each app.
+            // For several apps, read the launch queue, whose total cost is bounded. Calling `why`
+            // for each app would examine every agent each time.
             let queue = match apps {
                 [one] => Vec::from_iter(services.queue_entry(now, &one.definition.app.id)),
                 _ => services.queue(now),
@@ -78,7 +78,7 @@ impl Context {
         }
     }
 
-    /// Puts the alerts of these apps' volumes first in the reasons for their states.
+    /// Prepends each app's volume alert, if it has one, to the reason for the app's state.
     pub fn add_alerts(&mut self, measured: &Measurements, apps: &[AppView]) {
         for id in apps.iter().map(|view| &view.definition.app.id) {
             let Some(alert) = measured.alert(id) else {
@@ -169,7 +169,8 @@ impl Context {
     /// Whether a task of the app's current definition has failed lately.
     pub fn has_failed(&self, view: &AppView) -> bool {
         let definition = &view.definition;
-        // A rollback can restore a version that is older than the failed one.
+        // Accept only failures within the current definition's range of versions. After a rollback,
+        // the failed version can be newer than the current one.
         let current = definition.last_config_change_at..=definition.version;
         let is_recent = |last: &Failure| {
             current.contains(&last.version) && self.now.0 - last.at.0 <= LATELY_MILLIS
@@ -177,7 +178,8 @@ impl Context {
         definition.app.instances > 0 && view.last_failure.as_deref().is_some_and(is_recent)
     }
 
-    /// How far an app is from its definition, and why.
+    /// Writes how closely an app's instances match its definition, and the reason for any
+    /// difference.
     pub fn progress(&self, json: &mut Object<'_>, view: &AppView) {
         let app = &view.definition.app;
         if !app.secrets.is_empty() {

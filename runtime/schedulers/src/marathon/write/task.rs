@@ -24,8 +24,8 @@ pub fn task(json: &mut Object<'_>, task: &Task, current: &App, with_tepui: bool)
     json.put("stagedAt", Timestamp(task.staged_at));
     json.put_some("startedAt", task.started_at.map(Timestamp));
     json.put("version", Timestamp::from(task.definition.version));
-    // Load balancers use a task if all listed results are good, so either all checks are listed or
-    // none.
+    // List either all health checks or none. Load balancers route to a task if all listed results
+    // are healthy, so a partial list would mislead them.
     let has_results = task.health.iter().any(|health| health.alive.is_some());
     let results = if has_results {
         task.health.iter()

@@ -1,9 +1,9 @@
-//! Volumes without a definition, deletions, and warnings about data.
+//! Writes volumes whose app has no definition, pending deletions, and warnings about data.
 
 use super::{Object, Timestamp};
 use tepui_services::{DataWarning, Deletion, StrayView};
 
-/// The same keys as those of the other volumes.
+/// Writes a volume whose app has no definition, with the same keys as other volumes.
 pub fn stray(json: &mut Object<'_>, view: &StrayView) {
     json.put("id", &*view.key);
     json.put("appId", view.app.as_str());

@@ -28,8 +28,8 @@ impl Cluster {
             node.command
                 .args((index < self.plan.masters).then(|| format!("--{lifetime}")));
         }
-        // Only a leader issues identities to other nodes, so the first master starts without a list
-        // of masters.
+        // Only a leader can issue certificates to other nodes, so the first master starts alone,
+        // without a list of masters.
         let mut alone = command(&self.plan, "master");
         let flags = self.nodes[0].command.get_args().skip(1);
         let is_list = |flag: &&std::ffi::OsStr| flag.to_string_lossy().starts_with("--masters=");

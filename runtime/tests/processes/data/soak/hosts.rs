@@ -11,7 +11,8 @@ use tepui_sim_schedulers::operator::model::Order;
 /// A clone that the leader has not refused within this time is removed again.
 const REFUSED_WITHIN: Duration = Duration::from_secs(8);
 
-/// What a clone gets from its original. Its own files wait under the same names, ending in `.own`.
+/// The files that a clone copies from the original host. The clone's own files are set aside with
+/// the suffix `.own`.
 const IDENTITY: [&str; 2] = ["security", "node.toml"];
 
 impl Soak {
@@ -110,8 +111,8 @@ impl Soak {
         assert!(copied.unwrap().success());
     }
 
-    /// All hosts are on one machine. So the clone gets no records of containers, which would name
-    /// the processes of the original.
+    /// Clones a host's work directory, except for its container records. All hosts run on one
+    /// machine, so those records would point the clone at the original's processes.
     fn clone_host(&mut self, of: &str, to: &str) {
         self.replace_disk(to);
         let [original, clone] = [of, to].map(|host| self.index_of(host));
@@ -120,7 +121,7 @@ impl Soak {
         fs::create_dir(&into).unwrap();
         let mut copy = Command::new("cp");
         copy.args(["-a", "--parents", "meta/journal", "meta/volumes", "volumes"]);
-        // A running agent may remove a file meanwhile.
+        // Ignore the exit status, because the running agent may delete a file during the copy.
         copy.arg(&into).current_dir(from).output().unwrap();
         self.copy_identity(original, clone);
         let copies = self
@@ -132,7 +133,8 @@ impl Soak {
         let end = Instant::now() + REFUSED_WITHIN;
         while !self.site.output(&["status"]).contains("is refused") {
             if Instant::now() > end {
-                // The original was not registered, so there was nothing to compare.
+                // The leader did not refuse the clone, because the original agent was not
+                // registered at the time.
                 let log = self.site.cluster.hosts[clone].log("agent");
                 eprintln!(
                     "    not refused: {}",
@@ -146,7 +148,8 @@ impl Soak {
         }
     }
 
-    /// Replaces the directory with all volumes by an empty one, or puts it back.
+    /// Simulates unmounting the disk with the volumes by replacing their directory with an empty
+    /// one, or mounts it again.
     fn set_mounted(&mut self, host: usize, is_mounted: bool) {
         let directory = self.site.volumes_directory(host);
         let disk = directory.with_file_name("unmounted");

@@ -16,10 +16,11 @@ use tepui_sim_schedulers::operator::model::{
     Approvals, Ledger, Operator, Order, Overview, Steering, Verdict, VolumeId, Workload,
 };
 
-/// The hosts 1 to 3 receive the orders for hosts. Host 0 has the master, and an agent too.
+/// The simulated operator acts on hosts 1 to 3. Host 0 runs the master, and also an agent.
 const AGENTS: usize = 3;
 
-/// How long the apps may take to become ready at the end. The search after a rescue takes a minute.
+/// How long the apps may take to become ready at the end. After a rescue, the search for existing
+/// volumes alone takes a minute.
 const REPAIR_TAKES: Duration = Duration::from_secs(240);
 
 struct Soak {
@@ -30,13 +31,13 @@ struct Soak {
     operator: Operator,
     ledger: Ledger,
     approvals: Approvals,
-    /// The number of the build in each version of an app.
+    /// The build number that each version of an app runs.
     builds: BTreeMap<(Workload, String), u64>,
-    /// The last id of each host's agent.
+    /// The most recent agent id of each host.
     agent_ids: BTreeMap<usize, String>,
     /// What each volume with data contained when it was last read.
     contents: BTreeMap<VolumeId, Vec<String>>,
-    /// The tasks whose launches were judged.
+    /// The tasks whose launches have already been checked.
     judged: BTreeSet<String>,
     /// What each cloned volume contained when it was copied.
     cloned: BTreeMap<VolumeId, Vec<String>>,
@@ -51,8 +52,8 @@ impl Soak {
         let rng = Rng::from_seed(seed, "soak");
         let settings = [
             &format!("--set=service.keep_volumes={keep}secs"),
-            // A rolling update on every agent waits this long for an agent that has left without a
-            // task.
+            // If an agent disappears before its task starts, the rolling update of an app that runs
+            // on every agent waits this long for it.
             "--set=service.task_launch_timeout=60000",
         ];
         Soak {
@@ -85,7 +86,8 @@ impl Soak {
     fn give_orders(&mut self, count: usize) {
         let mut given = 0;
         while given < count {
-            // The pause is a part of the drawn sequence: it lets tasks start and timeouts pass.
+            // The pause is drawn from the seed too. It gives tasks time to start, and timeouts time
+            // to expire.
             let longest = if self.rng.chance(1, 20) { 10_000 } else { 800 };
             sleep(Duration::from_millis(self.rng.below(longest)));
             self.observe();
@@ -97,7 +99,8 @@ impl Soak {
         }
     }
 
-    /// Brings all hosts back, and follows the warnings until all apps are ready.
+    /// Restarts all hosts, and follows the advice in the cluster's warnings until all apps are
+    /// ready.
     fn repair(&mut self) {
         let mut undeployed = Workload::ALL.to_vec();
         let end = Instant::now() + REPAIR_TAKES;
@@ -128,7 +131,8 @@ impl Soak {
     }
 
     fn advised_orders(&self) -> Vec<Order> {
-        // All hosts run now. After a rescue, some have other ids than the backup has.
+        // All hosts are running now. After a rescue, some have rejoined with a different agent id
+        // than the backup lists, so mark the old ids gone.
         let missing = self.missing_agents().into_iter();
         let gone: Vec<Order> = missing
             .map(|agent_id| Order::MarkGone { agent_id })

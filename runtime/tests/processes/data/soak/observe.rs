@@ -1,4 +1,5 @@
-//! Reads the scheduler's lists and the hosts' disks, and lets the ledger judge them.
+//! Reads the scheduler's state and the hosts' disks, and checks them against the ledger of expected
+//! data.
 
 use super::{AGENTS, Soak};
 use crate::support::until;
@@ -45,7 +46,7 @@ impl Soak {
         self.get(self.site.cluster.service(), path)["apps"].take()
     }
 
-    /// The number of the build in a version of an app. Only launches of the web app are judged.
+    /// The build number that a version of an app runs. Only launches of the web app are checked.
     fn build_of(&mut self, workload: Workload, version: &Value) -> u64 {
         if workload != Workload::Web {
             return 0;
@@ -56,7 +57,7 @@ impl Soak {
             let cluster = &self.site.cluster;
             let answer = cluster.operator().get(cluster.service(), &path);
             if answer.status != 200 {
-                // The task is ending, and its app was removed.
+                // The app was removed, and this task is about to stop.
                 return 0;
             }
             let cmd = text(&answer.json()["cmd"]).unwrap();
@@ -134,7 +135,8 @@ impl Soak {
         overview
     }
 
-    /// The agents for which the leader still waits, although their hosts have joined again.
+    /// The agents that the leader still lists as missing, although their hosts have rejoined under
+    /// new ids.
     pub(super) fn missing_agents(&self) -> Vec<String> {
         let agents = self.get(self.site.cluster.master(), "/tepui/v1/agents");
         let in_state =
@@ -177,7 +179,8 @@ impl Soak {
         for volume in &self.overview.volumes {
             let last_start = self.contents.get(&volume.id).and_then(|all| all.last());
             let has_started = |task: &String| last_start.is_some_and(|id| id.starts_with(task));
-            // The scheduler may not have stored the start yet, but it has by the next reading.
+            // Confirm the volume only the second time that a start is seen. The first time, the
+            // scheduler may not have stored the start yet.
             if volume.task.as_ref().is_some_and(has_started)
                 && !self
                     .judged
@@ -193,14 +196,16 @@ impl Soak {
             if !(volume.task.clone()).is_some_and(|task| self.judged.insert(task)) {
                 continue;
             }
-            // The launch was decided between the two readings.
+            // The scheduler decided on the launch between the previous overview and this one, so
+            // allow the larger of their instance counts.
             let apps = [&self.overview, overview].map(|one| one.app(volume.workload));
             let instances = apps.into_iter().flatten().map(|app| app.instances).max();
             let launch = Launch {
                 workload: volume.workload,
                 volume: volume.id.clone(),
                 instances: instances.unwrap_or(0).max(1),
-                // The launch has reserved the CPUs again, so this cannot be seen afterwards.
+                // Whether the host looked replaced cannot be observed after the launch, because the
+                // launch has reserved the CPUs again.
                 looks_replaced: false,
             };
             (self.ledger).launch(&launch, overview, self.began.elapsed())?;
@@ -263,7 +268,7 @@ impl Soak {
         None
     }
 
-    /// Why the cluster is not repaired yet.
+    /// Describes a problem that remains in the cluster, or returns `None` if it is repaired.
     pub(super) fn trouble(&self) -> Option<String> {
         if let Some(volume) = self.overview.volumes.iter().find(|one| one.is_disputed) {
             return Some(format!("{} is unknown", volume.id));

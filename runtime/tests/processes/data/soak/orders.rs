@@ -83,7 +83,7 @@ impl Soak {
         });
     }
 
-    /// Waits for a success of the job after all orders.
+    /// Waits for the job to succeed once more, after all operator actions are done.
     pub(super) fn run_job(&self) {
         let cluster = &self.site.cluster;
         let successes = || {
@@ -96,7 +96,7 @@ impl Soak {
         });
     }
 
-    /// Returns whether the order was accepted.
+    /// Executes one action of the simulated operator. Returns whether the cluster accepted it.
     pub(super) fn give(&mut self, order: &Order) -> bool {
         eprintln!("{:>6.1} s  {order:?}", self.began.elapsed().as_secs_f64());
         let sent_at = self.began.elapsed();
@@ -109,7 +109,8 @@ impl Soak {
             _ => (self.change_apps(order)).unwrap_or_else(|| self.change_cluster(order)),
         };
         let after = self.read_overview();
-        // A volume that was created since the last reading is affected too.
+        // The action also affects volumes that were created since the last overview was read, so
+        // add them.
         let mut before = self.overview.clone();
         let listed = after.volumes.iter().map(|one| one.id.clone());
         for id in listed.chain(self.read_disks().into_iter().map(|(_, id, _)| id)) {
@@ -138,7 +139,8 @@ impl Soak {
         is_accepted
     }
 
-    /// `None` if the order is not for the scheduler.
+    /// Executes an action that changes apps, and returns whether it was accepted. Returns `None`
+    /// for other actions.
     fn change_apps(&self, order: &Order) -> Option<bool> {
         let at_once = |words: &[&str]| self.command(&[words, &["--no-wait", "--force"]].concat());
         let end_task = |task: &str, query: &str| {
@@ -191,8 +193,8 @@ impl Soak {
                 let path = format!("/v2/queue{}/delay", workload.id());
                 self.call("DELETE", &path, &json!({}))
             }
-            // The command would wait until the app is ready, which never happens with a broken
-            // build.
+            // Do not use the `tepui` command here. It would wait for the app to become ready, which
+            // never happens with a broken build.
             Order::TakeBack { volume, replace } => {
                 let change = json!({ "volumes": [volume], "replace": Vec::from_iter(replace) });
                 self.call("POST", "/v2/volumes/attach?force=true", &change)
@@ -203,8 +205,8 @@ impl Soak {
         })
     }
 
-    /// Runs `volumes move` or `volumes restore`. However it ends, the app keeps its instances, and
-    /// no spare is left.
+    /// Runs `volumes move` or `volumes restore`. Checks that, however the command exits, the app
+    /// keeps its instance count and no spare volume is left behind.
     fn copy(&mut self, order: &Order, source: &str) -> bool {
         let workload = workload_of_volume(source);
         let is_done = self.run_copy(order, source, workload);
@@ -227,7 +229,8 @@ impl Soak {
             };
             self.ledger.allow(&order, &after, self.began.elapsed());
             self.ledger.acknowledge(&order, &after);
-            // The copy must begin with all that its source had.
+            // The new volume must contain everything that its source contained, possibly followed
+            // by newer data.
             let copied = self.contents.get(source).cloned();
             self.contents
                 .extend(copied.map(|all| (new.id.clone(), all)));
@@ -262,7 +265,8 @@ impl Soak {
         let child = command.stdout(Stdio::null()).stderr(Stdio::piped());
         let mut child = child.spawn().unwrap();
         if let Some(steps) = interrupted {
-            // The command changes nothing before it has asked for its spare.
+            // Interrupt the command only after it has requested its spare volume, because it
+            // changes nothing before that.
             let has_spare = || self.site.volumes().iter().any(is_spare);
             while !has_spare() && child.try_wait().unwrap().is_none() {
                 sleep(Duration::from_millis(10));

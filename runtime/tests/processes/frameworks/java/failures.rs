@@ -87,7 +87,7 @@ fn launches_that_cannot_start_end_with_their_reason() {
     });
     puppet.does("launch a/b true");
     puppet.expect_callback("update a/b TASK_ERROR");
-    // The offer of the refused launch comes back.
+    // The resources of the refused launch are offered again, so the next launch succeeds.
     puppet.does("launch t true");
     puppet.expect_callback("update t TASK_FINISHED");
     assert!(puppet.logged().contains("a/b"));
@@ -101,7 +101,8 @@ fn launches_that_cannot_start_end_with_their_reason() {
     assert_eq!(count(&cluster, "master/frameworks_connected"), 1.0);
 }
 
-/// The one line that a scheduler gets, both as an error and in its log.
+/// Returns the error message that the scheduler receives. It must be a single line, which also
+/// appears in the log.
 fn error_of(mut puppet: Puppet) -> String {
     puppet.asks("start");
     let error = puppet.expect_callback("error DRIVER_ABORTED ");

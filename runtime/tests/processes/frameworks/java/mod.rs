@@ -206,7 +206,7 @@ fn a_hundred_thousand_updates_leave_no_reference_and_no_memory() {
     let [_, before, after] = [1_000, 30_000, 100_000].map(&mut flood);
     println!("references and kilobytes: {before:?}, then {after:?}");
     assert_eq!(after[0], before[0]);
-    // The smallest allocation of each update would add 3,125 KB.
+    // Leaking even the smallest possible allocation per update would add 3,125 KB.
     assert!(after[1] - before[1] < 3_000, "{before:?}, then {after:?}");
     // A running driver does not prevent the JVM from exiting.
     puppet.exits();

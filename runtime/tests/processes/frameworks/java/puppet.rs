@@ -10,17 +10,18 @@ use std::process::{Child, Command, Stdio};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// A JVM that starts quickly, and whose heap does not grow.
+/// JVM options for a fast start and a fixed heap size.
 const OPTIONS: &str = "-Xcheck:jni -Xms32m -Xmx32m -XX:+AlwaysPreTouch -XX:+UseSerialGC \
                        -XX:TieredStopAtLevel=1 -XX:-UsePerfData";
 
-/// The compiled programs, with one release of Mesos' jar.
+/// The compiled Java test programs, and the Mesos jar that they use.
 pub struct Java {
     class_path: String,
 }
 
 impl Java {
-    /// With Spark's jar, which is 1.4.3 with a renamed protobuf. `TEPUI_MESOS_JAR` names another.
+    /// Compiles the programs against the Mesos jar that ships with Spark, which is version 1.4.3
+    /// with a shaded protobuf. `TEPUI_MESOS_JAR` selects another jar.
     pub fn get() -> Option<&'static Java> {
         static JAVA: OnceLock<Java> = OnceLock::new();
         let own = spark_home()?.join("jars/mesos-1.4.3-shaded-protobuf.jar");
@@ -40,13 +41,13 @@ impl Java {
         Java { class_path }
     }
 
-    /// The shell command of the executor. The agent names the library.
+    /// The shell command that starts the executor. The agent passes it the path of the library.
     pub fn worker(&self) -> String {
         format!("exec java {OPTIONS} -cp {} Worker", self.class_path)
     }
 
-    /// A scheduler whose driver is not started. A setting in capitals is an environment variable,
-    /// and any other a property.
+    /// Starts a scheduler process, but not its driver. A setting in upper case becomes an
+    /// environment variable, and any other becomes a Java property.
     pub fn puppet(&self, directory: &Path, master: &str, settings: &[(&str, &str)]) -> Puppet {
         static COUNT: AtomicUsize = AtomicUsize::new(0);
         let name = format!("puppet-{}", COUNT.fetch_add(1, Ordering::Relaxed));
@@ -102,7 +103,8 @@ pub struct Puppet {
     child: Child,
     out: PathBuf,
     log: PathBuf,
-    /// The number of lines before the next callback, and before the next reply.
+    /// The number of output lines already consumed when looking for callbacks. The next field is
+    /// the same for replies.
     callback_lines: usize,
     answered: usize,
 }
@@ -142,7 +144,7 @@ impl Puppet {
         })
     }
 
-    /// Whether the library's thread for the network runs.
+    /// Whether the library's network thread is running.
     pub fn has_session(&self) -> bool {
         let threads = fs::read_dir(format!("/proc/{}/task", self.child.id())).unwrap();
         let name = |thread: fs::DirEntry| fs::read_to_string(thread.path().join("comm")).ok();

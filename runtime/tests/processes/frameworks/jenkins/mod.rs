@@ -1,5 +1,5 @@
-//! The calls that the two generations of Jenkins' plugin make, as read in their sources. The plugin
-//! itself is not run: 1.0 uses libmesos, and 2.0 uses the HTTP API.
+//! Replays the calls that the two generations of Jenkins' Mesos plugin make, according to their
+//! source code. The plugin itself is not run. Version 1.0 uses libmesos, and 2.0 uses the HTTP API.
 
 mod second;
 

@@ -1,4 +1,4 @@
-//! The plugin 2.0: protobuf over HTTP, with a framework id that it chooses.
+//! Version 2.0 of the plugin, which sends protobuf over HTTP and chooses its own framework id.
 
 use super::{secure_cluster, serve_agent};
 use crate::support::WAIT_TIMEOUT;
@@ -14,7 +14,7 @@ use tepui_testkit::identity::Identity;
 
 const PATH: &str = "/api/v1/scheduler";
 
-/// The plugin draws a UUID, unless its settings have an id.
+/// The framework id. The plugin generates a UUID unless its settings specify an id.
 const INVENTED: &str = "0b9c6f4e-52d1-4c7a-9e35-7d1f20a8c6b3";
 
 fn description(id: &str) -> Value {
@@ -70,7 +70,8 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// These calls have no `Accept`. Any failure would end the plugin's session.
+    /// Sends a call without an `Accept` header, as the plugin does. It must succeed, because any
+    /// failure would end the plugin's session.
     fn call(&self, kind: &str, part: &Value) {
         let headers = [kinds(Protobuf)[0], ("Mesos-Stream-Id", &self.stream)];
         let call = body(self.id, kind, part);
@@ -104,7 +105,7 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Launches an agent of Jenkins that ends after `seconds`.
+    /// Launches a Jenkins agent that exits after `seconds`.
     fn launch(&self, name: &str, seconds: u32) {
         self.suppress(&[]);
         self.call("REVIVE", &json!({ "roles": ["*"] }));
@@ -161,7 +162,8 @@ fn it_is_redirected_runs_agents_and_finds_them_after_a_failover() {
     session.until("TASK_FINISHED");
 }
 
-/// The plugin logs in only to DC/OS. The token here stands for a proxy that adds the header.
+/// The plugin can authenticate only to DC/OS. The token in this test stands in for a proxy that
+/// adds the `Authorization` header.
 #[test]
 fn in_a_secure_cluster_it_needs_admin_or_an_id_from_the_master() {
     let (cluster, token) = secure_cluster();

@@ -1,4 +1,4 @@
-//! A driver that sends what a test tells it to, framed as libmesos does.
+//! A fake scheduler driver that sends the messages that a test specifies, in libmesos' wire format.
 
 use crate::support::WAIT_TIMEOUT;
 use hmac::{Hmac, KeyInit, Mac};
@@ -18,10 +18,11 @@ use tepui_testkit::http::Response;
 type Received = (String, String, Vec<u8>);
 
 pub struct Driver {
-    /// Its host is another address of the loopback than the driver's, so every test also shows
-    /// that the master connects only to the sender.
+    /// The driver's libprocess pid. It deliberately contains a different loopback address than the
+    /// driver uses, so every test also verifies that the master connects back to the sender's real
+    /// address.
     pub pid: String,
-    /// The address in the pid that each message must come from.
+    /// The address that the sender's pid must have in every received message.
     pub answered_by: String,
     master: String,
     links: Arc<Mutex<Vec<TcpStream>>>,
@@ -32,7 +33,7 @@ fn encoded<M: Message>(value: &Value) -> Vec<u8> {
     protobuf::encode(&mesos_json::decode::<M>(value.to_string().as_bytes()).unwrap())
 }
 
-/// `part` is the field that has the name of the call's type.
+/// Encodes a call of type `kind`. `part` is the value of the field that is named after that type.
 pub fn call(id: &str, kind: &str, part: &Value) -> Vec<u8> {
     let mut call = json!({ "framework_id": { "value": id }, "type": kind });
     call[kind.to_lowercase()] = part.clone();
@@ -49,7 +50,8 @@ fn read(link: TcpStream, received: &Sender<Received>) -> io::Result<()> {
     loop {
         let mut first = String::new();
         io::BufRead::read_line(&mut reader, &mut first)?;
-        // After its first line, a request has the form of a response.
+        // Apart from its first line, a request has the same format as a response, so reuse the
+        // response parser.
         let rest = Response::read(&mut io::Read::chain(
             &b"HTTP/1.1 200 OK\r\n"[..],
             &mut reader,
@@ -82,7 +84,7 @@ impl Driver {
         }
     }
 
-    /// How often the master has connected.
+    /// How many times the master has connected to this driver.
     pub fn links(&self) -> usize {
         self.links.lock().len()
     }
@@ -160,7 +162,7 @@ impl Driver {
         error["message"].as_str().unwrap().to_owned()
     }
 
-    /// Logs in with CRAM-MD5, and returns whether that has succeeded.
+    /// Authenticates with CRAM-MD5, and returns whether that succeeded.
     pub fn log_in(&mut self, principal: &str, secret: &str) -> bool {
         let other = self.pid.replace("scheduler", "crammd5-authenticatee(1)");
         let scheduler = std::mem::replace(&mut self.pid, other);

@@ -1,5 +1,5 @@
-//! `tepui master --libprocess`. The tests here send the messages themselves; [`real`] has those
-//! with libmesos' own driver.
+//! Tests `tepui master --libprocess`. The tests here build the messages themselves, while those in
+//! [`real`] use libmesos' own driver.
 
 mod driver;
 mod real;
@@ -115,13 +115,14 @@ fn a_scheduler_runs_a_task_and_is_aborted() {
             break;
         }
     }
-    // The driver would acknowledge an update with either of these.
+    // A reconciliation update must have neither a `pid` nor a `uuid`, or the driver would
+    // acknowledge it.
     let unknown = json!({ "tasks": [{ "task_id": { "value": "none" } }] });
     driver.call(&id, "RECONCILE", &unknown);
     let message = driver.next::<StatusUpdateMessage>("StatusUpdate");
     assert!(message["pid"].is_null() && message["update"]["uuid"].is_null());
 
-    // A driver that has lost ZooKeeper for a while has dropped its offers.
+    // A driver drops its offers when it loses ZooKeeper for a while, and then subscribes again.
     let has_offers = || {
         let all = cluster.ask_masters("/frameworks").unwrap();
         all["frameworks"][0]["offers"] != json!([])
@@ -148,7 +149,7 @@ fn the_last_messages_of_a_driver_count_although_it_closes_at_once() {
     let last = [request("REVIVE").repeat(20), request("TEARDOWN")].concat();
     let mut stream = TcpStream::connect(cluster.master()).unwrap();
     stream.write_all(&last).unwrap();
-    // The master's first answer may have reset the connection already.
+    // Ignore errors, because the master may have reset the connection already.
     let _ = stream.shutdown(Shutdown::Both);
     until_no_framework(&cluster);
 }
@@ -163,7 +164,7 @@ fn only_a_new_scheduler_takes_a_framework_over() {
     stale.send("scheduler.Call", &subscription(&with_id(&id), Some(false)));
     assert_eq!(stale.error(), "Framework failed over");
 
-    // A call counts only from the framework's own pid.
+    // The master accepts a call only from the framework's own pid.
     let mut stranger = Driver::new(cluster.master());
     stranger.call(&id, "TEARDOWN", &json!({}));
     assert_eq!(stranger.error(), "Framework disconnected");
@@ -196,7 +197,7 @@ fn bad_input_is_refused_with_the_reason() {
     let long = [0; 5_000];
     assert_eq!(driver.send("internal.AuthenticateMessage", &long), 413);
 
-    // A page of another site, whose name resolves to the master.
+    // Simulate a browser request from another site whose name resolves to the master.
     let headers = [("Origin", "http://a.example"), ("Libprocess-From", "a@b:1")];
     let path = "/master/mesos.scheduler.Call";
     let answer = Identity::default().send(cluster.master(), "POST", path, &headers, b"");

@@ -7,8 +7,9 @@ use crate::support::until;
 use serde_json::json;
 use std::fs;
 
-/// `ana` has the secret `hush` in Mesos' credentials file. `spark` may use the role `spark`, and
-/// its token is returned and stored.
+/// Starts a secure cluster with two principals. `ana` has the secret `hush` from a Mesos
+/// credentials file. `spark` may use the role `spark`, and its token is both stored in the cluster
+/// and returned.
 pub fn cluster() -> (SecureCluster, String) {
     let mut cluster = SecureCluster::new(None);
     fs::write(cluster.path("credentials"), "ana hush\n").unwrap();

@@ -23,8 +23,10 @@ const FLINK: &str = "127.0.0.1:8081";
 /// The id of the user `nobody`, and of its group.
 const NOBODY: u32 = 65_534;
 
-/// Runs the test again with only loopback, and there returns the framework's directory. These
-/// frameworks listen on all addresses and announce the host's name, and Toil has code for clouds.
+/// Reruns the test in a network namespace that has only loopback. Returns the framework's directory
+/// in the rerun, and `None` in the original process. The isolation is needed because these
+/// frameworks listen on all addresses and announce the host's name, and Toil contains code that
+/// contacts cloud providers.
 fn isolated(test: &str, framework: &str) -> Option<PathBuf> {
     let complete = format!("{framework}/complete");
     let complete = tool(&complete, "runtime/libmesos/trials/install")?;
@@ -35,7 +37,7 @@ fn isolated(test: &str, framework: &str) -> Option<PathBuf> {
     is_inside.then(|| complete.with_file_name(""))
 }
 
-/// Runs a program to its successful end, and returns its standard output.
+/// Runs a program that must succeed, and returns its standard output.
 fn output_of(command: &mut Command, cluster: &Cluster) -> String {
     let path = cluster.path("output");
     command.stdout(File::create(&path).unwrap());
@@ -146,7 +148,7 @@ fn dpark_counts_words_with_a_shuffle() {
     python.args(["words.py", "-m", &format!("mesos://{}", cluster.master())]);
     let counts = output_of(&mut python, &cluster);
     assert_eq!(counts, "be 2000\nnot 1000\nor 1000\nto 2000\n");
-    // Four tasks map, and two reduce.
+    // Four map tasks and two reduce tasks.
     assert_eq!(finished(&tasks_after_teardown(&cluster)), 6);
 }
 
@@ -156,8 +158,8 @@ fn toil_runs_a_workflow() {
     let Some(toil) = isolated("toil_runs_a_workflow", "toil") else {
         return;
     };
-    // Outside a virtual environment, Toil names its executor and its worker without their
-    // directory.
+    // Outside a virtual environment, Toil starts its executor and its worker by bare name, so they
+    // must be in `PATH`.
     let path = json!({ "PATH": format!("{}:/usr/bin:/bin", toil.join("bin").display()) });
     let cluster = Cluster::pair(&[], &[&format!("--executor_environment_variables={path}")]);
     fs::copy(fixture("others/squares.py"), cluster.path("squares.py")).unwrap();
@@ -172,7 +174,7 @@ fn toil_runs_a_workflow() {
     python.args(["--defaultMemory=200M", "--defaultDisk=100M"]);
     python.arg("--workDir").arg(cluster.directory());
     assert_eq!(output_of(&mut python, &cluster), "14\n");
-    // The root, three children and the sum.
+    // The workflow has a root job, three child jobs, and one job that computes the sum.
     let tasks = tasks_after_teardown(&cluster);
     assert!(finished(&tasks) >= 5, "{tasks:?}");
 }

@@ -1,4 +1,4 @@
-//! The driver runs where it was submitted.
+//! Spark's client mode, in which the driver runs on the host where the job was submitted.
 
 use super::{LOOPBACK, ended_tasks, fixture, pair};
 use crate::support::needs::{available, is_root};
@@ -18,7 +18,7 @@ fn spark_computes_pi() {
     assert_eq!(driver.wait(), 0);
     let log = driver.log_text();
     let (_, pi) = log.split_once("Pi is roughly ").unwrap();
-    // This is over ten standard deviations for its 200,000 random points.
+    // The tolerance is more than ten standard deviations for the job's 200,000 random points.
     assert!((pi[..5].parse::<f64>().unwrap() - std::f64::consts::PI).abs() < 0.05);
     assert_eq!(ended_tasks(&cluster, 1)[0]["name"], "PythonPi 0");
 }

@@ -36,7 +36,8 @@ impl Dispatcher<'_> {
         }
     }
 
-    /// Submits `Shuffle.java` with its gates, and returns the id of the submission.
+    /// Submits `Shuffle.java`, which pauses at its gates until the test releases it. Returns the
+    /// submission id.
     fn submit(&self, flags: &str, settings: &[&str]) -> String {
         let flags = format!(
             "--master mesos://{} --deploy-mode cluster --total-executor-cores 1 {flags}",
@@ -45,7 +46,8 @@ impl Dispatcher<'_> {
         let conf = fixture("spark/conf");
         let conf = format!("mesos.driverEnv.SPARK_CONF_DIR={}", conf.display());
         let mut command = self.spark.shuffle(&flags, &[settings, &[&conf]].concat());
-        // Spark would pass this variable on. The driver must get it from its agent.
+        // Remove the variable, or Spark would pass it on to the driver. The test must show that the
+        // agent provides it.
         command.env_remove("MESOS_NATIVE_JAVA_LIBRARY");
         let mut submit = self
             .spark
@@ -65,7 +67,8 @@ impl Dispatcher<'_> {
         request.log_text()
     }
 
-    /// Waits until a driver has ended for good, and returns the last status of its task.
+    /// Waits until a driver has finished and will not be retried. Returns the last status of its
+    /// task.
     fn until_ended(&self, id: &str) -> String {
         until("the driver has ended", || {
             let status = http_json(&self.address, &format!("/v1/submissions/status/{id}"))?;

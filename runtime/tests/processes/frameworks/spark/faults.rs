@@ -1,4 +1,4 @@
-//! A job with a shuffle, beside a service with a quota, while hosts die.
+//! Runs a Spark job with a shuffle next to a service with a quota, while hosts fail.
 
 use super::{LOOPBACK, Spark, assert_sums, until_logged};
 use crate::support::cluster::Cluster;
@@ -6,7 +6,8 @@ use crate::support::{kill_processes_with, until};
 use serde_json::{Value, json};
 use std::fs;
 
-/// Waits until the running tasks of a role have this many CPUs. Returns those of each agent.
+/// Waits until the running tasks of a role use `wanted` CPUs in total. Returns the CPUs that they
+/// use on each agent.
 fn until_cpus(cluster: &Cluster, role: &str, wanted: f64) -> Vec<f64> {
     let ids: Vec<Value> = cluster
         .agents
@@ -61,7 +62,7 @@ fn a_shuffle_survives_the_leader_and_an_agent_and_leaves_a_service_its_quota() {
     cluster.until_agents();
     assert_eq!(until_cpus(&cluster, "etl", 4.0), cpus);
 
-    // A host dies with its executors and their part of the shuffle.
+    // Kill a host, together with its executors and their shuffle data.
     let victim = cpus.iter().position(|cpus| *cpus == 2.0).unwrap();
     let mut victim = cluster.agents.remove(victim);
     victim.kill();
@@ -73,7 +74,8 @@ fn a_shuffle_survives_the_leader_and_an_agent_and_leaves_a_service_its_quota() {
         metrics["master/slaves_unreachable"] == 1.0
     });
 
-    // Spark has asked for offers again. The one free CPU is still kept for the service.
+    // Although Spark is requesting offers again, the one free CPU is still held back for the
+    // service's quota.
     let scaled = service.api.put("/v2/apps/web", &json!({ "instances": 2 }));
     scaled.expect(200);
     until_cpus(&cluster, "web", 2.0);

@@ -14,7 +14,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// Executors listen at the name of their agent.
+/// Sets the agent's host name to loopback, because Spark executors listen on that name.
 const LOOPBACK: &str = "--hostname=127.0.0.1";
 
 /// Spark's programs, with their logs and temporary files in a test's directory.
@@ -85,7 +85,8 @@ impl Spark {
         assert!(output.status.success(), "{script}: {output:?}");
     }
 
-    /// Waits until `Shuffle.java`, with the directory as its argument, has reached a gate.
+    /// Waits until `Shuffle.java` has reached the pause point `gate`. The job must have this
+    /// directory as its argument.
     fn until_gate(&self, gate: &str) {
         let reached = self.directory.join(format!("{gate}.reached"));
         until(&format!("the job reaches the gate {gate}"), || {
@@ -98,7 +99,8 @@ impl Spark {
     }
 }
 
-/// A master, and an agent with these further flags that names the library to its tasks.
+/// Starts a master, and an agent that provides libmesos to its tasks. `flags` are extra flags for
+/// the agent.
 fn pair(flags: &[&str]) -> Option<(Cluster, Spark)> {
     let library = format!("--libmesos={}", library().display());
     let cluster = Cluster::pair(&[], &[&[LOOPBACK, &library], flags].concat());
@@ -123,7 +125,7 @@ fn until_logged(process: &mut Running, text: &str, times: usize) {
     });
 }
 
-/// Waits until this many frameworks have been torn down, and returns the tasks of all.
+/// Waits until this many frameworks have been torn down, and returns all their tasks.
 fn ended_tasks(cluster: &Cluster, frameworks: usize) -> Vec<Value> {
     until("the frameworks and their tasks have ended", || {
         let state = cluster.ask_masters("/state")?;

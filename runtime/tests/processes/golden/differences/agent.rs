@@ -16,7 +16,7 @@ const FLAGS: &[&str] = &[
     "ext.deactivated.agent.state",
 ];
 
-/// All differences of agents.
+/// All known differences in the agents' responses.
 pub const DIFFERENCES: &[Difference] = &[
     Difference {
         captures: &["agent.get.state_json", "agent.get.monitor_statistics_json"],

@@ -2,7 +2,7 @@
 
 use super::{Difference, Kind};
 
-/// All differences of masters.
+/// All known differences in the masters' responses.
 pub const DIFFERENCES: &[Difference] = &[
     Difference {
         captures: &["master.get.state_json"],

@@ -31,7 +31,7 @@ pub struct Difference {
     pub captures: &'static [&'static str],
     /// The part of the answer that differs.
     pub kind: Kind,
-    /// Where it differs, or what our answer contains instead.
+    /// The places where the response differs, or what our response contains instead.
     pub what: &'static [&'static str],
     /// The reason.
     pub why: &'static str,

@@ -1,4 +1,4 @@
-//! HTTPS with certificates from the secrets.
+//! Tests HTTPS with certificates that are stored as secrets.
 
 use super::{Load, Proxy, app, certificate, has_programs};
 use crate::support::cluster::Cluster;
@@ -16,7 +16,7 @@ fn labels(host: &str, secret: &str) -> Value {
     json!({ "HAPROXY_0_VHOST": host, "HAPROXY_0_TLS_SECRET": secret })
 }
 
-/// The answer, if `host` is served with this certificate.
+/// Returns the response if the proxy serves `host` with this certificate, or else `None`.
 fn fetch(proxy: &Proxy, host: &str, certificate: &str) -> Option<String> {
     let file = proxy.output.with_file_name("trusted.pem");
     let port = proxy.https;
@@ -114,7 +114,8 @@ fn certificates_are_renewed_and_a_bad_one_spoils_nothing() {
     let answer = until("both are served", || fetch(&proxy, "blog.example", &blog));
     assert!(answer.starts_with("blog "));
 
-    // This app sorts first, and its certificate has the name.
+    // Another app must not take over `localhost`, even though it sorts first and its certificate
+    // covers that name.
     put("a-thief", labels("localhost", "blog/tls"));
     proxy.until_logged("another app has that host name with another secret");
     set_bad_values(&cluster, &proxy, &second, &first_key);
@@ -140,7 +141,7 @@ fn certificates_are_renewed_and_a_bad_one_spoils_nothing() {
     assert!(cluster.says(&["audit"]).contains("Read the certificates"));
 }
 
-/// A load balancer without files cannot tell which app was the first.
+/// A new load balancer has no stored files, so it cannot tell which app claimed a host name first.
 #[test]
 fn a_new_balancer_gives_no_app_the_https_of_another() {
     if !has_programs() {

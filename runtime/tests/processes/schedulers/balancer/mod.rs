@@ -107,7 +107,7 @@ impl Proxy {
     }
 }
 
-/// HAProxy would keep running after a SIGKILL of `tepui haproxy`.
+/// Stops `tepui haproxy` gracefully, because HAProxy would keep running after a SIGKILL.
 impl Drop for Proxy {
     fn drop(&mut self) {
         if let Ok(None) = self.running.child.try_wait() {
@@ -117,8 +117,8 @@ impl Drop for Proxy {
     }
 }
 
-/// Clients that each send up to 50 requests in a second, on connections that they keep. They use
-/// POST, which HAProxy does not send again once an instance has received it.
+/// Clients that each send up to 50 requests per second over persistent connections. They use POST,
+/// which HAProxy does not retry once an instance has received it.
 struct Load {
     answers: Arc<Mutex<Vec<Response>>>,
     is_over: Arc<AtomicBool>,
@@ -159,7 +159,7 @@ impl Load {
         }
     }
 
-    /// Waits for a further answer that begins with `start`.
+    /// Waits for a new response that begins with `start`.
     fn until_served_by(&self, start: &str) {
         let before = self.answers.lock().unwrap().len();
         until(&format!("{start} answers"), || {

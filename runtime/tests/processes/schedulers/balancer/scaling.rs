@@ -54,7 +54,8 @@ fn an_app_grows_with_its_requests_sleeps_and_is_woken() {
     api.put("/v2/apps/web", &web).expect(201);
     api.put("/v2/apps/tcp", &tcp).expect(201);
     let mut pod = pod(&sleeper(&json!({ "HAPROXY_0_PATH": "/pod" })));
-    // No request waits for the agent's first check.
+    // Delay the agent's first health check by an hour, to show that a request does not have to wait
+    // for it.
     pod["containers"][1]["healthCheck"]["delaySeconds"] = json!(3600);
     api.put("/v2/pods/pod", &pod).expect(201);
     let load = Load::start(&Identity::default(), proxy.http);

@@ -24,7 +24,8 @@ pub struct Hosts {
 }
 
 impl Hosts {
-    /// With a network, each host has a namespace, and the caller must be in the network's hub.
+    /// Starts all hosts. If `network` is given, each host gets its own namespace, and the caller
+    /// must be in the network's hub namespace.
     pub fn start(network: Option<Network>) -> Hosts {
         let mut cluster = Cluster::new(MASTERS, network);
         cluster.start_masters(&[]);

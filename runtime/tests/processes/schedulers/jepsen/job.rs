@@ -50,7 +50,8 @@ impl Job {
         });
     }
 
-    /// The runs so far. Fails the test if one has started before the earlier one has ended.
+    /// Returns the runs so far. Fails the test if a run started before the previous run had
+    /// finished.
     pub fn runs(&self, hosts: &Hosts) -> Vec<Run> {
         let text = std::fs::read_to_string(hosts.path().join(&self.name)).unwrap_or_default();
         let mut runs: Vec<Run> = Vec::new();
@@ -81,8 +82,9 @@ impl Job {
         due..due + self.epsilon + 5_000
     }
 
-    /// Checks that the scheduled time has one true result, and at most one run, which has started
-    /// in its window and has ended. Returns whether it has one. `status` is that of `/status/NAME`.
+    /// Checks one scheduled time. It must have exactly one stored result, which matches what
+    /// happened. It may have at most one run, which must have started within its window and
+    /// finished. Returns whether it has a run. `status` is the response of `/status/NAME`.
     pub fn check(&self, due: i64, runs: &[Run], status: &Value) -> bool {
         let own: Vec<&Run> = runs.iter().filter(|run| run.due == due).collect();
         let outcomes: Vec<_> = results(status, due).map(|one| &one["outcome"]).collect();

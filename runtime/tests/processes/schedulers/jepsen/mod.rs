@@ -1,7 +1,8 @@
 //! Jepsen's test of Chronos (2015). Each scheduled time must have exactly one complete run that
-//! began in its window, and one stored result. No two runs of a job may overlap.
+//! began within its window, and one stored result. No two runs of a job may overlap.
 //!
-//! The test here has short times and kills leaders. The one in `partition` has the original times.
+//! The test in this module uses short intervals, and kills leaders. The test in `partition` uses
+//! Jepsen's original timing.
 
 mod hosts;
 mod job;

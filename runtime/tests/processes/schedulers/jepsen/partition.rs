@@ -1,6 +1,6 @@
-//! The test with Jepsen's jobs and times: a new job every 30 s for 450 s, a split into random
-//! halves from 200 s to 400 s, and the check at 850 s. `TEPUI_JEPSEN_SIDE=0,3` chooses the smaller
-//! half; hosts 0 to 2 have the masters.
+//! The test with Jepsen's original jobs and timing: a new job every 30 s for 450 s, a network
+//! partition into random halves from 200 s to 400 s, and the check at 850 s.
+//! `TEPUI_JEPSEN_SIDE=0,3` selects the hosts of the smaller half. Hosts 0 to 2 run the masters.
 
 use super::hosts::{HOSTS, Hosts, MASTERS, Program};
 use super::job::{Job, Run, results};
@@ -12,24 +12,26 @@ use std::time::Duration;
 use tepui_core::rng::Rng;
 use tepui_testkit::network::Network;
 
-/// A scheduled time must start if nothing prevents it for this long within its window.
+/// A run must start if its window contains this many milliseconds in which nothing prevents it.
 const CALM: i64 = 10_000;
-/// The report of a run's end takes at most this long.
+/// The maximum time for the end of a run to be reported to the scheduler, in milliseconds.
 const REPORT_TAKES: i64 = 1_000;
-/// A master offers an agent that is cut off until their connection times out.
+/// How long a master keeps offering a partitioned agent before their connection times out, in
+/// milliseconds.
 const NOTICED_AFTER: i64 = 25_000;
-/// A job that was held up continues when its agent has registered again.
+/// How long, in milliseconds, an agent may take to register again after the partition. A job that
+/// was blocked by the partition continues only then.
 const RETURN_TAKES: i64 = 6_000;
 
 struct Split {
     time: Range<i64>,
-    /// The host names of the agents that are not with the majority of the masters.
+    /// The host names of the agents that are partitioned from the majority of the masters.
     cut_off: Vec<String>,
 }
 
 impl Split {
-    /// Why a correct scheduler could not have started a run for this scheduled time, if there is
-    /// such a reason.
+    /// Returns a reason why even a correct scheduler could not have started a run for this
+    /// scheduled time, if there is one.
     fn excuse(&self, job: &Job, due: i64, runs: &[Run], status: &Value) -> Option<&'static str> {
         let Range {
             start: cut,

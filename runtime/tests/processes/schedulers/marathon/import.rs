@@ -129,7 +129,7 @@ fn definitions_are_checked_imported_suspended_and_resumed() {
         false
     );
 
-    // From servers instead of files: each is its own source here.
+    // Now import from servers instead of files, using each scheduler as its own source.
     let marathon = format!("--marathon=http://{}", service.api.0);
     let chronos = format!("--chronos=http://{}/", cron.api.0);
     let (code, rows) = import(&[&marathon, &chronos, flags[2], flags[3]]);
@@ -261,8 +261,8 @@ fn a_refused_resume_starts_the_definition_here() {
             assert_eq!(app[key], before[key], "{id}: {key}");
         }
     }
-    // There is no agent, so the deployment stays in progress. The start order holds only within a
-    // single deployment.
+    // There is no agent, so the deployment stays in progress. All apps must be in one deployment,
+    // because dependencies order their start only within a deployment.
     let deployments = service.api.get("/v2/deployments").json();
     let affected = deployments[0]["affectedApps"].as_array().unwrap();
     assert_eq!(affected.len(), counts.len(), "{deployments}");

@@ -46,7 +46,8 @@ fn marathon_python_works_unmodified() {
     python.arg(
         Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/processes/schedulers/marathon/client.py"),
     );
-    // The first instance leads, so the client's requests and its event stream are forwarded.
+    // Connect to the second instance, a follower, so that the client's requests and its event
+    // stream are forwarded to the leader.
     let output = python.arg(&instances[1].api.0).output().unwrap();
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{errors}");

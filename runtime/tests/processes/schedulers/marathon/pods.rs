@@ -8,8 +8,9 @@ use serde_json::{Value, json};
 use tepui_testkit::client::Api;
 use tepui_testkit::http::Connection;
 
-/// `web` serves the shared directory, into which `side` writes. `side` is healthy once it reads its
-/// own text through localhost, and fails when the file `stop` appears.
+/// A pod with two containers. `web` serves a shared directory, into which `side` writes. `side` is
+/// healthy once it can read its own text back through localhost, and fails when the file `stop`
+/// appears.
 fn pod(word: &str, stop: &str, volume: &Value) -> Value {
     let container = |name: &str, line: String| {
         json!({

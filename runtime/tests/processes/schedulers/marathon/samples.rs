@@ -1,4 +1,4 @@
-//! The definitions that the documents post do what their README says. Only the names of images and
+//! Tests that the sample app definitions behave as their README describes. Only the image names and
 //! the address of one archive are replaced.
 
 use super::stand_ins::HOSTS;
@@ -19,7 +19,7 @@ use tepui_testkit::registry::Registry;
 const GAME: &str = "docker-2048-created-by-api";
 const JSON: &[&str] = &["Content-type: application/json"];
 
-/// The headers with which the documents post Jenkins.
+/// The headers that the documentation's example sends when it posts the Jenkins app.
 const HTTPIE: &[&str] = &[
     "Accept: application/json",
     "Accept-Encoding: gzip, deflate",
@@ -51,7 +51,7 @@ fn the_documents_apps_do_what_they_say() {
     }
 }
 
-/// The same steps, with definitions that are part of this repository.
+/// Runs the same steps as the test of the samples, but with definitions from this repository.
 #[test]
 fn apps_in_docker_are_checked_replaced_and_constrained() {
     let mappings = json!([{ "containerPort": 80 }]);
@@ -87,7 +87,7 @@ fn apps_in_docker_are_checked_replaced_and_constrained() {
     });
 }
 
-/// Runs `first`, and then the steps of a health check and of a constraint. `directory` has the
+/// Runs `first`, and then tests a health check and a constraint. `directory` contains the
 /// definitions.
 fn with_engine(test: &str, directory: PathBuf, first: fn(&Samples<'_>)) {
     let programs = [
@@ -237,7 +237,8 @@ impl Samples<'_> {
         assert_eq!(new["tasksHealthy"], 1);
         assert_eq!(self.api.get("/v2/apps").header("x-total-count"), Some("1"));
 
-        // Three checks at the documents' interval would take half a minute.
+        // Shorten the interval, because three checks at the sample's interval would take half a
+        // minute.
         let mut checks = new["healthChecks"].clone();
         checks[0]["intervalSeconds"] = json!(0.5);
         let path = format!("/v2/apps/{GAME}");

@@ -6,7 +6,7 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 use tepui_testkit::registry::{Builder, Registry, run};
 
-/// The addresses of the documents' agents.
+/// The agent addresses that the sample definitions use.
 pub const HOSTS: [&str; 2] = ["10.23.85.233", "10.23.85.234"];
 
 /// Serves the page until `/cgi-bin/break` is requested.
@@ -30,14 +30,15 @@ const IMAGES: [(&str, &str); 3] = [
     ),
 ];
 
-/// A server with one page, started as Jenkins is.
+/// A fake `java` that takes Jenkins' arguments, and serves a single page.
 const JAVA: &str = r#"#!/bin/sh
 test "$1 $2 $3" = "-Xmx300m -jar jenkins.war" && test -e jenkins.war || exit 9
 echo "Jenkins at $JENKINS_URL" > index.html
 exec busybox httpd -f -p "${4#--httpPort=}" -h .
 "#;
 
-/// Uploads the images. Returns each name of the documents with the name in the registry.
+/// Uploads the stand-in images. Returns pairs of the image name in the samples and its name in the
+/// registry.
 pub fn images(registry: &Registry, directory: &Path) -> Vec<(&'static str, String)> {
     let programs = directory.join("bin");
     fs::create_dir(&programs).unwrap();

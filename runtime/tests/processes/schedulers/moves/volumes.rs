@@ -59,7 +59,7 @@ impl Site {
         states
     }
 
-    /// Waits until the app runs, on a volume that has seen this many starts.
+    /// Waits until the app is running, and its volume records `count` task starts.
     fn until_starts(&self, count: usize) {
         until("the app runs with its data", || {
             let starts = fs::read_to_string(self.cluster.path("starts")).ok()?;
@@ -141,7 +141,7 @@ fn a_killed_move_can_be_repeated() {
     let site = Site::start(&[]);
     let repeat = ["volumes", "move", "db", "--to", site.agent(1), "--yes"];
     let moving = site.begin_move();
-    // While the first command runs, its spare is not taken away.
+    // While the first command is still running, a second command must not wipe its spare volume.
     let second = ["move", "db", "--to", site.agent(1), "--force"];
     site.assert_refused(&second, "Unless another command is filling the spare");
     site.end_move(moving, Signal::SIGKILL);

@@ -47,7 +47,7 @@ fn scaling_keeps_a_pause_and_adds_the_version_that_served() {
     find_scheduler(&site);
     let mut web = json!({ "id": "/web", "cmd": "sleep 600", "cpus": 0.1, "mem": 32 });
     says(&site, &["run", &file(&site, &web), "--yes"]);
-    // No agent has so many CPUs.
+    // Request more CPUs than any agent has, so that the deployment cannot succeed.
     web["cpus"] = json!(640);
     says(&site, &["run", &file(&site, &web), "--yes", "--no-wait"]);
     says(&site, &["pause", "web", "--yes"]);

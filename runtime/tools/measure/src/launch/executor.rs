@@ -1,4 +1,5 @@
-//! The shared executor: every task runs and finishes at once.
+//! An executor that is shared by all tasks. It reports each task as running and then immediately as
+//! finished.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;

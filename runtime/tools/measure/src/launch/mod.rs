@@ -20,7 +20,8 @@ const TIMEOUT: Duration = Duration::from_secs(400);
 pub enum Mode {
     /// Each task runs `/bin/true`, in the agent's own command executor.
     Cmd,
-    /// One executor for all tasks, which reports each as running and finished at once.
+    /// All tasks share one executor, which reports each task as running and then immediately as
+    /// finished.
     Exec,
 }
 
@@ -46,7 +47,8 @@ pub struct Plan {
 pub struct Report {
     /// What ran the tasks.
     pub mode: Mode,
-    /// How many tasks finished: all of them, otherwise there is no report.
+    /// How many tasks finished. This is always all of them, because the measurement fails
+    /// otherwise.
     pub finished: usize,
     /// Tasks per second, from the first ACCEPT to the last `TASK_FINISHED`.
     pub tasks_per_s_to_finished: f64,
@@ -205,7 +207,7 @@ impl Driver {
         })
     }
 
-    /// How many tasks fit into an offer, with some space left for executors.
+    /// How many tasks fit into an offer, after setting aside some resources for executors.
     fn room(&self, offer: &Offer) -> usize {
         let amount = |name: &str| {
             let found = offer.resources.iter().filter(|r| r.name == name);

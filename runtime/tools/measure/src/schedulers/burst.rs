@@ -1,4 +1,4 @@
-//! Many jobs, of which one in twenty is due in the same second.
+//! Measures `tepui cron` with many jobs, of which one in twenty is due in the same second.
 
 use super::instance::{Api, Instance};
 use super::{Plan, Simulated, Times};
@@ -24,7 +24,8 @@ pub(crate) async fn measure(plan: Plan, times: &mut Times) -> Result<(), String>
     let later = now().0 + HOUR_MILLIS;
     let spread = |number: usize| Wall(later + number as i64 * 500);
     post(&instance.api, due..jobs, spread).await?;
-    // The jobs of the burst are posted last, and well before their time.
+    // Post the jobs of the burst last, and schedule them far enough ahead that all of them are
+    // stored before they are due.
     let lead = Duration::from_secs(2) + start.elapsed() / 5;
     let at = Wall((now().0 + lead.as_millis() as i64) / 1_000 * 1_000);
     post(&instance.api, 0..due, |_| at).await?;

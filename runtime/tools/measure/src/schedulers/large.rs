@@ -108,7 +108,8 @@ async fn fail_over(
     times.stage = "waiting for the new leader's first launch";
     cluster.wait_for_launches(before + 1).await;
     times.add("failover_launch", start.elapsed());
-    // A leader kills no task before it has reconciled, so the next round begins at rest.
+    // Scale back down. A new leader kills no task before it has reconciled, so once this deployment
+    // finishes, the next round starts from a settled cluster.
     times.stage = "waiting for the reconciliation";
     let as_before = json!({ "instances": INSTANCES });
     api.send("PUT", &path, &as_before).await?;

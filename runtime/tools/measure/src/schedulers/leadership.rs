@@ -9,7 +9,8 @@ use std::time::Instant;
 
 const INSTANCES: usize = 3;
 
-/// The name of each duration, its signal, and whether the leading master receives it too.
+/// The faults to measure. Each has the name of its result, the signal for the leading instance, and
+/// whether the leading master receives the signal too.
 const FAULTS: [(&str, Signal, bool); 4] = [
     ("kill", Signal::SIGKILL, false),
     ("stop", Signal::SIGSTOP, false),

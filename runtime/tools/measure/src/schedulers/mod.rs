@@ -1,6 +1,7 @@
-//! How fast `tepui service` and `tepui cron` are, as a client of their APIs observes it.
+//! Measures how fast `tepui service` and `tepui cron` are, as seen by a client of their APIs.
 //!
-//! Masters and instances are real processes. Each part starts a cluster of its own.
+//! The masters and the scheduler instances are real processes. Each measurement starts its own
+//! cluster.
 
 mod burst;
 mod instance;
@@ -97,7 +98,7 @@ pub async fn measure(plan: Plan) -> Report {
     }
 }
 
-/// Starts three masters and these many real agents, and waits until the agents are registered.
+/// Starts three masters and `agents` real agents, and waits until the agents are registered.
 async fn real_cluster(directory: &Path, agents: usize) -> Result<Cluster, String> {
     let cluster = super::secure::start(cluster::Plan {
         binary: own_binary().to_owned(),

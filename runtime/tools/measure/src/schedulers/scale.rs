@@ -1,4 +1,4 @@
-//! Scales an app from 1 to 100 instances on a free cluster.
+//! Measures scaling an app from 1 to 100 instances on an otherwise empty cluster.
 
 use super::instance::Instance;
 use super::{Plan, Simulated, Times, real_cluster};

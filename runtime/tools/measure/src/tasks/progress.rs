@@ -1,4 +1,4 @@
-//! How many tasks run, and since when.
+//! Records how the number of running tasks grows over time.
 
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -18,7 +18,8 @@ pub struct Mark {
     pub at: Instant,
 }
 
-/// Counts the tasks that run and whose agent has the scheduler's acknowledgement.
+/// Counts the tasks that are running, and whose agent has received the scheduler's acknowledgement
+/// of that status.
 #[derive(Debug)]
 pub struct Progress {
     running: AtomicUsize,
@@ -49,7 +50,7 @@ impl Progress {
         }
     }
 
-    /// Waits until all tasks run. Returns the noted moments.
+    /// Waits until all tasks run. Returns the recorded points of the progress curve.
     ///
     /// # Errors
     /// If that takes too long.

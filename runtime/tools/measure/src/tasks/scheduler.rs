@@ -17,7 +17,7 @@ use tepui_mesos::v1::{self, executor_info, framework_info};
 /// How long all tasks together may take.
 const TIMEOUT: Duration = Duration::from_secs(3_600);
 
-/// How many tasks may be launched and not run yet.
+/// The maximum number of tasks that have been launched but are not running yet.
 const IN_FLIGHT_MAX: usize = 20_000;
 
 /// How many tasks one ACCEPT launches.
@@ -33,7 +33,7 @@ const CALLS_AT_ONCE: usize = 256;
 /// What each task uses.
 const TASK: &str = "cpus:0.01;mem:8";
 
-/// What the executor uses that the tasks of an agent share.
+/// The resources of the executor that all tasks on an agent share.
 const EXECUTOR: &str = "cpus:0.1;mem:32";
 
 /// The result, when all tasks ran and all acknowledgements were accepted.
@@ -52,7 +52,7 @@ struct Scheduler {
     template: v1::TaskInfo,
     framework_id: Option<v1::FrameworkId>,
     offers: VecDeque<v1::Offer>,
-    /// Calls that are sent once all events that have arrived are handled.
+    /// Buffered calls. They are sent after all events received so far have been handled.
     waiting: Vec<Vec<u8>>,
     calls: mpsc::Sender<Vec<Vec<u8>>>,
     launched: usize,
@@ -105,8 +105,9 @@ pub(crate) fn launch(address: &str, tasks: usize) -> Result<Launched, String> {
     })
 }
 
-/// Sends the calls of `queue` until it is closed. Successive calls use different connections: they
-/// are often about one agent, and the master can then handle them together.
+/// Sends the calls from `queue` until it is closed. Consecutive calls go over different
+/// connections. They often concern the same agent, and if they arrive in parallel, the master can
+/// handle them together.
 fn deliver(queue: &mpsc::Receiver<Vec<Vec<u8>>>, connections: &mut [Calls]) -> io::Result<()> {
     let count = connections.len();
     while let Ok(first) = queue.recv() {

@@ -25,7 +25,7 @@ use tepui_services::{PathId, Phase};
 
 /// The deadline for a change, which rehearsals use too.
 pub const WITHIN: Duration = Duration::from_secs(90);
-/// The runs of a rehearsal.
+/// The number of runs of each rehearsal.
 pub const RUNS: u64 = 20;
 /// A cluster counts as settled when nothing has changed for this long.
 const SETTLED_AFTER: Duration = Duration::from_secs(8);
@@ -93,7 +93,8 @@ fn make_real(definition: &mut Value, parent: &str, directory: &Path) {
         real(&mut containers[0]["exec"]["command"]["shell"]);
         containers[1]["exec"]["command"]["shell"] = "exec sleep 3600".into();
     }
-    // An agent checks the address 127.0.0.1, which the tasks of all hosts share here.
+    // Replace a `MESOS_TCP` check with a command check. Agents send TCP checks to 127.0.0.1, which
+    // the tasks of all hosts share here.
     if let Some(check) = definition.pointer_mut("/healthChecks/0")
         && check["protocol"] == "MESOS_TCP"
     {
@@ -258,7 +259,7 @@ fn ask(nodes: &Nodes, change: &Change) -> io::Result<Vec<(Tool, Answer)>> {
     let mut words = order(change, &nodes.directory);
     words.extend(["--dry-run".to_owned(), "--json".to_owned()]);
     let preview: Value = serde_json::from_slice(&nodes.run(&words)?.stdout).unwrap_or_default();
-    // A preview without the field `fits` may make no statement about capacity.
+    // If a preview lacks the field `fits`, it made no prediction about capacity, and is not scored.
     if let Some(fits) = preview["fits"].as_bool() {
         let prediction = Prediction::of_preview(Some(fits));
         answers.push((Tool::Preview, (prediction, preview["effects"].to_string())));

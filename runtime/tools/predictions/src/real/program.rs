@@ -61,7 +61,7 @@ pub fn serve(directory: &Path, app: &str) -> io::Result<()> {
 pub struct Process {
     pub pid: i32,
     pub host: String,
-    /// The process's app, while the process is ready.
+    /// The app that the process is an instance of; `None` while the process is not ready.
     pub serves: Option<PathId>,
 }
 

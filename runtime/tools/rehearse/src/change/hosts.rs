@@ -34,8 +34,8 @@ pub fn named(names: &[String], cluster: &Cluster) -> Result<Hosts, Failure> {
     })
 }
 
-/// One group for each value of a field. The groups with the most tasks come first, because the
-/// early result is based on the first runs.
+/// Returns one group of hosts for each value of `field`, such as each rack. The groups with the
+/// most tasks come first, because the preliminary answer is based on the first runs.
 pub fn any(field: &str, cluster: &Cluster) -> Result<Vec<Hosts>, Failure> {
     let machines = &cluster.machines;
     tepui_what_if::values(machines, field).map_err(|error| missing(error.to_string()))?;

@@ -17,11 +17,11 @@ use tepui_core::resources::Role;
 use tepui_core::rng::SplitMix64;
 use tepui_node::cli::Failure;
 
-/// The most instances of a rehearsal. Larger ones take minutes, and more memory than most computers
-/// have.
+/// The maximum number of instances in a rehearsal. Larger rehearsals take minutes, and more memory
+/// than most computers have.
 const TASKS_MAX: usize = 50_000;
 
-/// What happens to the cluster, and what must hold meanwhile.
+/// The change to rehearse, and the conditions that must hold while it happens.
 #[derive(Clone, Debug)]
 pub struct Change {
     pub orders: Orders,
@@ -30,7 +30,8 @@ pub struct Change {
     pub starts_first: bool,
     /// The groups of hosts to lose. Each run loses one group, in turn.
     pub losses: Vec<Hosts>,
-    /// How long the first part of the change takes. Later parts happen within this time.
+    /// How long the first part of a combined change takes, such as the deployment. The later parts,
+    /// a drain or a loss, start at random times within this span.
     pub span: Duration,
     /// The master's ping interval. A host can fail at any moment between two pings.
     pub ping_interval: Duration,
@@ -38,11 +39,13 @@ pub struct Change {
     /// The minimum number of ready instances, by app. The empty name applies to all apps.
     pub at_least: BTreeMap<String, u32>,
     pub within: Duration,
-    /// For testing a remedy: a machine, and how many copies of it are added.
+    /// Only set when testing a remedy: the index of a machine to copy, and the number of copies to
+    /// add.
     pub added: (usize, usize),
     /// For testing a remedy: a role whose limit is removed.
     pub unlimited: Option<Role>,
-    /// For testing a remedy: instances that are already waiting do not compete for capacity.
+    /// Only set when testing a remedy: ignores the instances that are already waiting, so that they
+    /// do not compete for capacity.
     pub is_alone: bool,
 }
 
@@ -128,7 +131,8 @@ impl Change {
         !self.losses.is_empty() || !self.drain.machines.is_empty()
     }
 
-    /// The first part of the change and the rest, if something happens in the middle of it.
+    /// Splits a combined change, such as a deployment with a host loss in the middle, into its
+    /// first part and the rest. `None` if the change has only one part.
     pub fn parts(&self) -> Option<[Change; 2]> {
         let mut first = self.clone();
         let mut rest = self.clone();
@@ -143,12 +147,13 @@ impl Change {
             .then_some([first, rest])
     }
 
-    /// The index of the loss of a seed. Seeds begin at 1.
+    /// The index in `losses` of the hosts that are lost in the run with this seed. Seeds begin at
+    /// 1.
     pub fn loss_index(&self, seed: u64) -> Option<usize> {
         Some((seed - 1).checked_rem(self.losses.len() as u64)? as usize)
     }
 
-    /// The hosts that a seed loses.
+    /// The hosts that are lost in the run with this seed.
     pub fn lost(&self, seed: u64) -> Option<&Hosts> {
         self.losses.get(self.loss_index(seed)?)
     }
@@ -168,7 +173,8 @@ impl Change {
         };
         let is_second = self.deploys() || !self.drain.machines.is_empty();
         [
-            // The scheduler needs a moment to compare its tasks with the master's.
+            // Start after at least one second, so that the scheduler can first reconcile its tasks
+            // with the master.
             Duration::from_secs(1) + up_to(self.ping_interval, !self.losses.is_empty()),
             up_to(self.span, self.deploys() && !self.drain.machines.is_empty()),
             up_to(self.span, is_second && !self.losses.is_empty()),
@@ -181,7 +187,8 @@ impl Change {
         if self.orders.after.contains_key(id) || self.at_least.contains_key(id) {
             return true;
         }
-        // An app that runs on every agent only loses that instance.
+        // An app that runs on every agent is not affected by removing a host, because that host's
+        // instance needs no replacement.
         let service = cluster.apps.get(id).filter(|one| !one.app().every_agent);
         service.is_some_and(|one| one.homes.iter().any(|home| self.removes(*home, seed)))
     }
@@ -215,7 +222,8 @@ impl Change {
         let promised = self.orders.after.get(id).map_or(most, |app| {
             let wanted = self.wanted(id, cluster) as usize;
             let least = app.upgrade.min_healthy(wanted);
-            // Such apps are replaced in place, so one instance at a time is not ready.
+            // Apps on every agent and apps with persistent volumes are replaced in place, so one
+            // instance at a time is not ready.
             let in_place = app.every_agent || app.is_resident();
             (least.min(wanted.saturating_sub(in_place.into())) as u32).min(most)
         });

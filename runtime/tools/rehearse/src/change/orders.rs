@@ -20,19 +20,20 @@ use tepui_services::{
     App, AppChange, Change, Changed, Error, Mode, PathId, Reply, Request, Services,
 };
 
-/// The command of an app whose program differs from the current one.
+/// The placeholder command for an app whose program differs from the one that currently runs.
 const NEW_PROGRAM: &str = "new program";
 
 /// The requests of a change, and their effects according to the scheduler's plan.
 #[derive(Clone, Debug, Default)]
 pub struct Orders {
-    /// Apps and groups, without their programs.
+    /// The definitions of apps and groups to deploy, with their commands and variables removed.
     pub definitions: Vec<Change>,
     pub scale: Vec<(String, u32)>,
     pub restart: Vec<String>,
-    /// The changed job, without its program.
+    /// The changed job, with its command and variables removed.
     pub job: Option<Job>,
-    /// Each changed app after the change, with its desired instances. A removed app has none.
+    /// The definition of each changed app after the change, with its desired number of instances.
+    /// That number is 0 for a removed app.
     pub after: BTreeMap<String, App>,
     pub removed: BTreeSet<String>,
     /// The apps that are new, or get tasks that differ from their current ones.
@@ -62,7 +63,8 @@ fn of_one_app(id: &PathId, change: AppChange) -> Change {
     Change::Apps { apps, mode }
 }
 
-/// A definition that has the effect of a restart, which has no canaries.
+/// Returns a definition change that acts like a restart: the same app with a new program. Canaries
+/// are disabled, because a restart uses none.
 fn with_new_program(app: &App) -> Change {
     let mut new = app.clone();
     new.set_program(NEW_PROGRAM);
@@ -165,7 +167,8 @@ impl Planner<'_> {
         match services.on_request(now, request, &mut Step::default()) {
             Ok(Reply::Changed(changed)) => Ok(changed),
             Ok(_) => unreachable!("a change has this reply"),
-            // The change itself is valid, so a dry run shows its effects.
+            // The change itself is valid, and was refused only because of the limit on deployments.
+            // So a dry run can still show its effects.
             Err(Error::TooManyDeployments(most)) => {
                 self.orders.exceeds_deployments = Some(most);
                 self.ask(change, true)
@@ -174,7 +177,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Applies a change, and notes its effects. `named` are listed even if they stay as they are.
+    /// Applies a change to the scheduler, and records its effects. The apps in `named` are recorded
+    /// as changed even if the change leaves them as they are.
     fn plan(&mut self, change: Change, mut named: Vec<PathId>) -> Result<(), String> {
         let changed = self.ask(change, false)?;
         let orders = &mut self.orders;
@@ -194,7 +198,8 @@ impl Planner<'_> {
                 (Some(before), Some(after)) if before.app.same_tasks(&after.app) => {}
                 _ => drop(orders.new_versions.insert(id)),
             }
-            // The scheduler does not have the app if it rejected the deployment.
+            // Record the new definition from the plan. It cannot always be read back from the
+            // scheduler, which may have rejected the deployment.
             if let Some(after) = &difference.after {
                 (orders.after).insert(difference.id.to_string(), App::clone(&after.app));
             }
@@ -262,7 +267,8 @@ impl Planner<'_> {
             self.orders.restart.push(app.id.to_string());
             return self.plan(Change::Restart(app.id.clone()), named);
         }
-        // The simulator identifies a program's behaviour by its command.
+        // To simulate a broken new version, the restart must change the command, because the
+        // simulator assigns behaviour to programs by their command.
         let change = with_new_program(app);
         self.orders.definitions.push(change.clone());
         self.plan(change, named)

@@ -1,5 +1,6 @@
-//! Lets the real scheduler launch the described instances on their agents, so that it writes the
-//! entries that it would have stored for them.
+//! Reconstructs the scheduler's stored state from a 0.2.0 snapshot, which only describes the apps
+//! and their instances. The real scheduler code launches each instance on its agent, and so writes
+//! the entries that it would have stored.
 
 use super::resources::ports;
 use super::{Hosts, TAKEN_AT, failure};
@@ -25,7 +26,7 @@ const NOW: Now = Now {
     wall: TAKEN_AT,
 };
 
-/// A described app.
+/// An app, as a 0.2.0 snapshot describes it.
 pub struct Listed {
     pub app: App,
     /// The number of instances that autoscaling chose.
@@ -34,7 +35,7 @@ pub struct Listed {
     pub instances: BTreeMap<String, Instance>,
 }
 
-/// A described instance.
+/// An instance of an app, as a 0.2.0 snapshot describes it.
 pub struct Instance {
     agent_id: AgentId,
     ports: Resources,
@@ -98,7 +99,8 @@ pub(crate) fn apps(
         let adopted = adoption.adopt(listed, &config.role);
         adopted.map_err(|why| format!("{}: {why}", listed.app.id))?;
     }
-    // No offer follows, so the instances that wait stay missing.
+    // Restore each app's real definition, with its full number of instances. No more offers are
+    // sent, so instances that were waiting stay unlaunched.
     let mut scaled = BTreeMap::new();
     for listed in apps {
         adoption.put(listed.app.clone())?;
@@ -206,9 +208,9 @@ impl Adoption<'_> {
                 }
             }
         }
-        // This app must not take the offers meant for later apps. It could do so for an instance
-        // that did not fit because it runs a previous, smaller definition, or to run on more
-        // agents.
+        // Scale the app to the instances launched so far, so that it does not take the offers meant
+        // for later apps. It might otherwise use them to run on more agents, or for an instance
+        // that did not fit because it really runs an older, smaller definition.
         let launched = self
             .services
             .app(&app.id)

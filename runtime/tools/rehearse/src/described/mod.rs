@@ -1,5 +1,6 @@
-//! Builds an export from what 0.2.0 shows of a cluster: a snapshot of version 1, or the pages of
-//! its leader. Both have the keys of a master's pages, and the definitions under `apps` and `jobs`.
+//! Builds an export from the information that Tepui 0.2.0 provides: a version 1 snapshot, or the
+//! responses of its leader. Both have the same keys as a master's JSON endpoints, plus the
+//! definitions under `apps` and `jobs`.
 
 mod adopt;
 mod resources;

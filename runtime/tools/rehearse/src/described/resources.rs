@@ -1,4 +1,4 @@
-//! The resources of a described agent, while its tasks are added.
+//! Tracks the resources of an agent from a 0.2.0 snapshot while its tasks are added.
 
 use super::{failure, items, text};
 use serde_json::Value;
@@ -21,7 +21,7 @@ pub(crate) fn amounts(object: &Value) -> Result<Vec<(&str, Scalar)>, String> {
     Ok(all)
 }
 
-/// Ports in the form `[1-2,5-5]`. Any other text has none.
+/// Parses ports in the form `[1-2,5-5]`. Any other text yields no ports.
 pub fn ports(ranges: &str) -> Resources {
     Resources::parse(&format!("ports:{ranges}"), &Role::any()).unwrap_or_default()
 }
@@ -53,7 +53,8 @@ fn full_amounts(list: &Value) -> Result<Vec<(&str, Scalar, bool)>, String> {
 /// all start out static.
 pub struct Host {
     pub info: AgentInfo,
-    /// With the reservations and volumes that the scheduler has made.
+    /// All resources of the agent, including the reservations and volumes that the scheduler has
+    /// created.
     total: Resources,
     pub free: Resources,
     /// The sizes of the volumes that no instance was found for, with their roles.
@@ -108,7 +109,8 @@ impl Host {
         })
     }
 
-    /// Takes as much of an amount as is free of one kind.
+    /// Takes up to `wanted` of the resource `name` from the free resources that are reserved for
+    /// `role`, or that are unreserved if it is `None`. Returns what was taken.
     fn take_scalar(&mut self, name: &str, wanted: Scalar, role: Option<&Role>) -> Resource {
         let kind = scalar(name, wanted, role).kind;
         let free = self.free.filter(|item| item.kind == kind).scalar(name);
@@ -117,7 +119,8 @@ impl Host {
         taken
     }
 
-    /// Takes what is free of a task's resources, the reserved ones first.
+    /// Takes a task's resources from the agent, as far as they are free. Reserved resources are
+    /// taken first.
     pub(crate) fn take(&mut self, wanted: &Value, role: &Role) -> Result<Resources, String> {
         let mut taken = ports(text(&wanted["ports"])).intersection(&self.free);
         self.use_up(&taken)?;

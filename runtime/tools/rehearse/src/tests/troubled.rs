@@ -1,4 +1,5 @@
-//! Clusters that have capacity, but whose state makes "Fits" wrong.
+//! Tests clusters that have enough capacity, but whose current state would make the verdict "Fits"
+//! wrong.
 
 use super::Directory;
 use std::time::Duration;
@@ -39,7 +40,7 @@ fn saved(export: &Export) -> Directory {
     Directory::with(|copy| *copy = tepui_export::file::write(export))
 }
 
-/// Neither a rehearsal nor a preview says that a third instance fits.
+/// Asserts that neither a rehearsal nor a preview claims that a third instance fits.
 #[track_caller]
 fn assert_no_fits(export: &Export, reason: &str) {
     let (code, out) = saved(export).run("--scale /web=3 --force --within 2min");
@@ -116,7 +117,8 @@ fn a_drain_of_the_canary_leaves_no_verdict() {
 fn a_version_whose_deployment_was_cancelled_before_it_was_ready_is_not_trusted() {
     let mut cluster = running();
     let mut next = web("next");
-    // No agent has this much, so no task shows whether the program works.
+    // No agent has this much memory, so no task of this version has run, and it is unknown whether
+    // its program works.
     next.mem = Scalar::from_units(4096);
     cluster.carry_out(&put(&[next]));
     cluster.cancel_deployments();

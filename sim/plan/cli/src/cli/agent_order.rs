@@ -17,8 +17,9 @@ use tepui_scenario::units::parse_seeds;
 /// The default budget of a run, in steps per machine and per second of `--mean`.
 const STEPS_EACH: u64 = 450;
 
-/// The range to which the number of machines is clamped for the budget. On a large cluster, steps
-/// take longer, and a few seconds already have thousands of launches.
+/// The range to which the number of machines is clamped when the default budget is computed. The
+/// budget stops growing because each step takes longer on a large cluster, where a few simulated
+/// seconds already contain thousands of launches.
 const SIZES: (usize, usize) = (500, 2000);
 
 #[derive(Debug, Args)]
@@ -80,7 +81,8 @@ pub(super) fn run(arguments: &AgentOrders, session: &Session<'_>) -> Done {
             }
         }
     }
-    // Runs with several loads or seeds are a study, and get no default budget.
+    // The default budget applies only with one run per order. A user who asks for several loads or
+    // seeds wants a thorough study, which is not limited.
     if runs.len() == arguments.orders.len() {
         let size = (workload.machines.len().clamp(SIZES.0, SIZES.1) * runs.len()) as u64;
         session

@@ -23,16 +23,16 @@ use tepui_plan::place::usual_policies;
 use tepui_render::say_part;
 use tepui_scenario::units::parse_seeds;
 
-/// The load value that means all arrivals. Users never pass a percentage this high.
+/// The value of `load` that stands for "use all arrivals". No user passes a percentage this high.
 const ALL: u32 = u32::MAX;
 
-/// The seeds if the user names none.
+/// The seeds to try if the user gives none.
 const SEEDS: RangeInclusive<u64> = 1..=11;
 
 /// The default budget for each seed and policy.
 const STEPS_EACH: u64 = 130_000_000;
 
-/// The most applications that are listed as having their constraints ignored.
+/// The maximum number of applications to name in the sentence about ignored constraints.
 const GIVEN_UP_MAX: usize = 8;
 
 #[derive(Debug, Args)]
@@ -53,8 +53,9 @@ pub(super) struct Compact {
     /// Try only this seed. With --drain and --moves, it determines the order of arrivals.
     #[arg(long, conflicts_with = "seeds")]
     seed: Option<u64>,
-    /// Ignore constraints, so that a few applications do not keep machines on: those of
-    /// applications with more instances than half of the machines, or all constraints.
+    /// Ignore constraints, so that a few applications do not keep machines on. Choose between the
+    /// constraints of large applications (more instances than half of the machines) and all
+    /// constraints.
     #[arg(long, value_enum, num_args = 0..=1, default_missing_value = "large")]
     soft_constraints: Option<SoftName>,
     #[command(flatten)]
@@ -93,7 +94,7 @@ impl Compact {
         })
     }
 
-    /// Another command about the same cluster, with more flags.
+    /// The command line of the subcommand `name` for the same cluster, with `flags` appended.
     pub(super) fn command(&self, name: &str, flags: &str) -> String {
         format!(
             "{} {flags}",
@@ -176,7 +177,8 @@ pub(super) fn run(arguments: &Compact, session: &Session<'_>) -> Done {
 struct Tried {
     /// How many machines are needed with each policy that places all tasks.
     needed: Vec<Needed>,
-    /// The other policies, and how many tasks they leave unplaced even on all machines.
+    /// The policies that cannot place all tasks even when all machines are used, each with the
+    /// number of unplaced tasks.
     short: Vec<(Policy, usize)>,
     /// How many tasks there are.
     tasks: usize,

@@ -77,7 +77,8 @@ pub(super) fn run(arguments: &Fit, session: &Session<'_>) -> Done {
         &mut models,
         &session.budget,
     )?;
-    // The answer and the suggested commands repeat what the user wrote.
+    // Restore each shape as the user wrote it, because the answer and the suggested commands quote
+    // it.
     for (found, wanted) in found.iter_mut().zip(wanted) {
         found.wanted = wanted;
     }
@@ -132,7 +133,8 @@ fn next(arguments: &Fit, found: &[FitResult]) -> Vec<Step> {
         return vec![steps::lose_any("the cluster", input, filling)];
     };
     let mut next = Vec::new();
-    // `compact --moves` frees amounts of resources, but does not consider rules.
+    // Suggest `compact --moves` only for shapes without rules (reservations, limits or
+    // constraints), because the suggested command only frees amounts of resources.
     if !short.has_rules {
         let shape = quoted(&short.wanted.without_rules().flag());
         let compact = input.command("compact", Some(filling));
@@ -235,7 +237,7 @@ fn show_all(
     })
 }
 
-/// The applications whose tasks have each shape.
+/// For each demand, the names of the applications that have tasks with that demand.
 fn owners(workload: &Workload) -> BTreeMap<&Demand, BTreeSet<&str>> {
     let mut owners: BTreeMap<&Demand, BTreeSet<&str>> = BTreeMap::new();
     for (task, shape) in workload.tasks.iter().zip(&workload.shape_of) {
@@ -247,8 +249,9 @@ fn owners(workload: &Workload) -> BTreeMap<&Demand, BTreeSet<&str>> {
     owners
 }
 
-/// Describes a shape in words, with its GPU models. Names its role and application if the shape
-/// depends on them, or the applications that have it if there are at most two.
+/// Describes a shape in words, including its GPU models. Adds the role and the application if they
+/// restrict where such tasks may run. Otherwise it names the applications that use the shape, if
+/// there are at most two.
 fn described(workload: &Workload, demand: &Demand, owners: Option<&BTreeSet<&str>>) -> String {
     const NAMED_MAX: usize = 2;
     let few = owners
@@ -286,7 +289,8 @@ fn fitted(found: &FitResult) -> Fitted {
         in_workload: None,
         wanted: found.wanted.count,
         fit_more: found.fit,
-        // No more tasks were placed than were requested, so limit this figure to the same number.
+        // `fit_more` never exceeds the requested count. Cap this figure in the same way, so that
+        // the two can be compared.
         by_totals: found.by_totals.min(found.wanted.count.unwrap_or(i64::MAX)),
         runs_out: by_name(&found.causes),
     }

@@ -12,9 +12,9 @@ use tepui_plan::cluster::Workload;
 use tepui_plan::input::{Given, Platform, Wanted};
 use tepui_what_if::{Addition, Answer, BestCase, Changes, Remedy, Settings, Simulator};
 
-/// If the proposed machines are not enough, more of the same are tried. Each entry is by how many
-/// percent the first kind of machines, and all other kinds, are increased. The first entry with
-/// which the simulated cluster survives is used.
+/// The increases to try, in order, if the proposed machines are not enough. Each entry has two
+/// percentages: the increase for the first kind of machine, and that for all other kinds. The first
+/// entry with which the simulated cluster survives is used.
 const MORE_PERCENT: [(usize, usize); 9] = [
     (0, 0),
     (20, 0),
@@ -34,10 +34,10 @@ const REMOVED_MAX: usize = 6;
 /// Changes, and the result of their simulation with one seed.
 pub(super) type Run<'a> = (&'a Changes, &'a Answer);
 
-/// Whether machines are enough.
+/// Whether the proposed additional machines are enough.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Enough {
-    /// The cluster survives with them in all simulations.
+    /// With the added machines, the cluster survives in all simulations.
     Survives,
     /// All tasks can be placed with the added machines, but the simulated master leaves some
     /// waiting.
@@ -50,17 +50,18 @@ pub(super) struct Fix {
     /// Machines to add.
     remedy: Remedy,
     enough: Enough,
-    /// The tasks that the change adds, by kind, if nothing is lost.
+    /// The tasks that the change adds, grouped by kind. Only set if the change loses no machines.
     grown: Vec<Wanted>,
     /// Whether all tasks can be placed, so that only the order of offers is the problem.
     is_order: bool,
-    /// The order of agents with which the cluster survives, if that is all that it needs.
+    /// A value for `--agent-order` with which the cluster survives without any other change, if
+    /// there is one.
     order: Option<AgentOrder>,
 }
 
 impl Fix {
-    /// Finds machines to add, so that the cluster survives all these runs. The worst run is the
-    /// first, and those that it survived are the last.
+    /// Finds machines to add, so that the cluster survives all of `runs`. `runs` must be sorted:
+    /// the worst run first, and the runs that the cluster survived last.
     pub(super) fn find(
         simulator: &Simulator<'_>,
         given: &Given,
@@ -176,7 +177,7 @@ fn buy<'a>(
         None => survives(one, add),
         Some(_) => simulator.has_places(&with(one, add), one.1.best().waits + hopeless),
     };
-    // The best case is the same with each seed.
+    // The best case of a loss does not depend on the seed, so each loss is considered only once.
     let mut seen = BTreeSet::new();
     let mut cases = short.to_vec();
     cases.retain(|one| best(one).is_none() || seen.insert(one.1.lost.clone()));
@@ -185,7 +186,9 @@ fn buy<'a>(
     })?;
     let mut enough = Enough::No;
     if is_enough {
-        // One machine more may be enough for any order of the offers.
+        // The proposed machines fit all tasks, but the simulated master may offer them in an
+        // unfavourable order. Prepare a variant with one more machine, which is often enough in any
+        // order.
         let mut more = remedy.add.clone();
         more[0].count += 1;
         let all_survive = |add: &[Addition]| all(simulator, failed, |one| survives(one, add));
@@ -214,8 +217,8 @@ fn all(
     Ok(true)
 }
 
-/// Finds an order of agents with which the cluster survives all simulations. Only the usual order
-/// is replaced: another one was chosen by the user.
+/// Finds an agent order with which the cluster survives all simulations. Returns `None` if the
+/// current order is not the default, because the user then chose it deliberately.
 fn other_order(
     simulator: &Simulator<'_>,
     runs: &[Run<'_>],
@@ -239,8 +242,8 @@ fn other_order(
     Ok(None)
 }
 
-/// Adds machines until the cluster survives with them, and then removes those that it survives
-/// without. Returns whether it does; if not, nothing is changed.
+/// Increases the machine counts in `add` until `survives` accepts them, and then removes machines
+/// that turn out to be unnecessary. Returns whether it succeeded; on failure, `add` is unchanged.
 fn enlarge(
     add: &mut Vec<Addition>,
     survives: impl Fn(&[Addition]) -> Result<bool, PlanError>,

@@ -19,8 +19,8 @@ pub(super) struct Fragmentation {
     input: Source,
     #[command(flatten)]
     filling: Filling,
-    /// How many machines to show, those with the most stranded first. With stranded GPUs, JSON
-    /// lists those with the most fragments.
+    /// How many machines to show, starting with those that have the most stranded resources. If
+    /// GPUs are stranded, the JSON output lists the machines with the most GPU fragments instead.
     #[arg(long, default_value_t = 20)]
     top: usize,
     #[command(flatten)]

@@ -60,8 +60,8 @@ pub(super) struct Grow {
     pub(super) outputs: Outputs,
 }
 
-/// The default budget: the steps per machine, and the range to which the number of machines is
-/// clamped.
+/// The default budget, as (steps per machine, minimum machines, maximum machines). The number of
+/// machines is clamped to that range.
 const STEPS: (u64, u64, u64) = (160_000, 900, 5_000);
 
 pub(super) fn run(arguments: &Grow, session: &Session<'_>) -> Done {
@@ -171,8 +171,8 @@ fn as_nodes(types: &mut [MachineType], snapshot: &Snapshot) -> Option<String> {
 }
 
 impl Grow {
-    /// Computes all results, and a better plan with another policy than the user's, if there is
-    /// one.
+    /// Computes all results. If another policy than the one that the user chose gives a better
+    /// plan, that plan is returned too.
     fn search<'a>(
         &self,
         question: &Question<'_>,
@@ -208,7 +208,8 @@ impl Grow {
             exchange: None,
         };
         match rank {
-            // With a given order, each task gets the place that its policy chooses.
+            // Look for no moves or exchanges if the plan failed, or if the user gave `--order`:
+            // each task must then stay where the policy puts it.
             _ if self.input.has_order() || grown.failed.is_some() => {}
             (0, price) => {
                 if price > 0 && should_continue() {
@@ -235,7 +236,8 @@ impl Grow {
         Step::new(what, self.command(&filling, self.headroom))
     }
 
-    /// The command line of this command, with another filling and headroom.
+    /// This command's command line, with other flags for placing arrivals (`filling`) and another
+    /// headroom percentage.
     fn command(&self, filling: &Filling, headroom: i64) -> String {
         let mut command = self.input.command("grow", Some(filling));
         let mut add = |flag: &str, value: &str| command += &format!(" {flag} {}", quoted(value));
@@ -261,7 +263,7 @@ impl Grow {
                 self.command(&self.filling, 10),
             ));
         }
-        // The other commands need machines.
+        // The other subcommands need existing machines, so suggest one only if the cluster has any.
         (grown.machines > 0).then(|| self.examine(grown, workload))
     }
 

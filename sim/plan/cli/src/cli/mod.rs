@@ -33,7 +33,7 @@ pub fn command() -> clap::Command {
     Arguments::command()
 }
 
-/// Runs `tepui plan ARGS`. `ask` requests a page of a master.
+/// Runs `tepui plan ARGS`. `ask` fetches an HTTP endpoint, such as `/state`, from a live master.
 #[must_use]
 pub fn run(arguments: impl IntoIterator<Item = OsString>, ask: Ask<'_>) -> ExitCode {
     let name = std::iter::once(OsString::from("tepui plan"));

@@ -92,7 +92,7 @@ pub(super) fn command(arguments: &[OsString]) -> String {
     text
 }
 
-/// A word of a command, in quotes where a shell would change it.
+/// Quotes a command-line argument if a shell would otherwise interpret it.
 pub(super) fn quoted(word: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./,:=+@%".contains(c);
     if !word.is_empty() && word.chars().all(is_plain) {

@@ -13,9 +13,9 @@ use tepui_plan::cluster::Machine;
 use tepui_plan::input::{Exported, Given};
 use tepui_what_if::Changes;
 
-/// The bound on the work for all losses together.
+/// The maximum number of search steps for all losses together.
 const STEPS_MAX: u64 = 4 * STEPS_DEFAULT;
-/// The most apps that the first line names.
+/// The maximum number of apps to name in the first line of the answer.
 const NAMED_MAX: usize = 3;
 
 /// What the losses do to the apps.
@@ -23,11 +23,12 @@ struct OwnApps {
     /// The loss that leaves the most instances waiting.
     worst: Option<(String, Vec<Shortfall>)>,
     failed: usize,
-    /// The first loss without a verdict.
+    /// The first loss for which no verdict could be reached, and the reason.
     uncertainty: Option<(String, Uncertainty)>,
     /// The name of the losses, such as `any one host`.
     name: String,
-    /// Whether no other framework has tasks, so that the simulation adds nothing.
+    /// Whether this verdict alone decides the outcome. That is the case if no other framework has
+    /// tasks, because the simulation then adds no information.
     decides: bool,
 }
 
@@ -45,7 +46,8 @@ pub(super) struct Outcome {
 }
 
 impl Outcome {
-    /// Combines both verdicts, and corrects the headline accordingly.
+    /// Combines the verdict of the simulation with the verdict for Tepui's own apps, and corrects
+    /// the headline accordingly.
     pub(super) fn of(
         given: &Given,
         changes: &Changes,
@@ -86,8 +88,8 @@ impl Outcome {
 }
 
 impl OwnApps {
-    /// Checks the apps against the losses. `None` if there is no export, or if the changes include
-    /// more than losses.
+    /// Checks whether the apps survive the losses. Returns `None` if the input is not an export of
+    /// a Tepui cluster, or if `changes` contains anything other than losses.
     fn judge(given: &Given, changes: &Changes, any: Any<'_>) -> Result<Option<OwnApps>, PlanError> {
         let losses = Changes {
             lose: changes.lose.clone(),
@@ -159,7 +161,8 @@ impl OwnApps {
         }
     }
 
-    /// Corrects the answer of the simulation, and returns the verdict of both.
+    /// Corrects the simulation's headline with the result for the apps, and returns the combined
+    /// verdict.
     fn amend(&self, headline: &mut Headline, simulated: Verdict) -> Verdict {
         let has_failed = simulated == Verdict::DoesNotSurvive;
         let verdict = if let Some((loss, shortfalls)) = &self.worst {
@@ -231,7 +234,8 @@ fn domains(machines: &[Machine], field: &str) -> Vec<(String, Vec<usize>)> {
     by_value.into_iter().collect()
 }
 
-/// Advances an ascending choice of numbers below `count`. Returns false after the last one.
+/// Advances `chosen`, a sorted combination of numbers below `count`, to the next combination.
+/// Returns false if it was the last one.
 fn next_combination(chosen: &mut [usize], count: usize) -> bool {
     let length = chosen.len();
     let Some(at) = (0..length).rfind(|at| chosen[*at] < count - length + at) else {

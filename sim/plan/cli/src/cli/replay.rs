@@ -64,7 +64,8 @@ pub(super) fn run(arguments: &Replay, session: &Session<'_>) -> Done {
     let watch = session.budget.watch();
     let mut done = Vec::new();
     let places: Vec<usize> = (0..policies.len()).collect();
-    // All policies are compared on the same seeds, so a budget can only leave out whole seeds.
+    // All policies must be compared on the same seeds. So when the budget is exhausted, the
+    // remaining seeds are skipped for all policies.
     for seed in arguments.seeds() {
         let steps = ARRIVAL_STEPS * (workload.tasks.len() * policies.len()) as u64;
         if !done.is_empty() && !session.budget.spend(steps) {

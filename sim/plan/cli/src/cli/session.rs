@@ -21,7 +21,7 @@ const EXIT_DOES_NOT_FIT: u8 = 2;
 /// The result of a command: its exit status, or why it failed.
 pub(super) type Done = Result<ExitCode, PlanError>;
 
-/// How often progress is shown. Shorter work shows none.
+/// The interval between progress messages. A command that finishes sooner shows none.
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);
 
 /// The value of `--budget`.
@@ -49,11 +49,11 @@ pub(super) struct Answer<'a> {
     pub(super) headline: Headline,
     /// Whether all requested tasks fit.
     pub(super) fits: bool,
-    /// The name of each input, and what it holds.
+    /// Returns the name of each input, and a description of its contents.
     pub(super) inputs: &'a dyn Fn() -> Vec<(String, String)>,
     pub(super) report: &'a dyn Fn() -> Report,
     pub(super) json: &'a dyn Fn() -> Vec<Value>,
-    /// Prints what stands between the headline and the next steps.
+    /// Prints the details, which appear between the headline and the suggested next steps.
     pub(super) details: &'a dyn Fn(),
 }
 
@@ -89,7 +89,8 @@ impl<'a> Session<'a> {
     fn end_progress(&self) {
         if let Some((sender, watcher)) = self.watcher.take() {
             drop(sender);
-            // It only fails if standard error is closed, and the answer is still wanted then.
+            // The thread only panics if standard error is closed. The answer must be printed even
+            // then.
             let _ = watcher.join();
         }
     }
@@ -166,7 +167,8 @@ fn add_headline(headline: &Headline, object: &mut Value) {
 fn watch_over(watch: &Watch, mut time: Duration, should_continue: impl Fn(Duration) -> bool) {
     let began = Instant::now();
     let on_terminal = std::io::stderr().is_terminal();
-    // A terminal shows one line that changes; a log gets a line each time.
+    // On a terminal, overwrite the same line. Otherwise, such as in a log file, append a new line
+    // each time.
     let (clear, end) = if on_terminal {
         ("\r\x1b[K", "")
     } else {

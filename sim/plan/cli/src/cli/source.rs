@@ -85,17 +85,19 @@ pub(super) struct Source {
 /// Which information about a cluster a command requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Needs {
-    /// Only what is free.
+    /// Only the free resources of each machine, not the individual tasks.
     Room,
     /// The tasks that run or wait.
     Tasks,
-    /// Also the tasks that have ended.
+    /// The tasks that run or wait, and also those that have ended.
     History,
-    /// Machines are bought, so there need not be any. The tasks count only if the workload grows.
+    /// The command plans a purchase, so the input may have no machines. It needs the individual
+    /// tasks only if `grows` is set.
     Purchase { grows: bool },
 }
 
-/// The input with empty machines: all tasks are arrivals.
+/// The input as a workload: the machines are empty, and all tasks, including running ones, have yet
+/// to be placed.
 pub(super) struct Read {
     pub(super) workload: Workload,
     pub(super) measure: Measure,
@@ -118,7 +120,7 @@ pub(super) struct Filled {
 }
 
 impl Filling {
-    /// The flags that select the same filling in another command.
+    /// The flags that make another command place the arrivals in the same way.
     fn flags(&self) -> String {
         let mut flags = String::new();
         flags.extend(self.load.map(|load| format!(" --load {load}")));
@@ -127,7 +129,7 @@ impl Filling {
         flags
     }
 
-    /// The user's policy, or the usual ones.
+    /// The policy that the user chose, or else the default policies.
     pub(super) fn policies(&self, has_gpus: bool) -> Vec<Policy> {
         let usual = || usual_policies(has_gpus);
         self.policy.map_or_else(usual, |policy| vec![policy])
@@ -203,7 +205,8 @@ impl Source {
         self.given_for(Needs::Tasks, ask, policy)
     }
 
-    /// Like [`Source::given`], for a question that needs more or less of the input.
+    /// Like [`Source::given`], but `needs` says which information about the cluster the command
+    /// requires.
     pub(super) fn given_for(
         &self,
         needs: Needs,
@@ -291,7 +294,8 @@ impl Source {
                 best = other;
             }
         }
-        // With a given order or load, the user wants the result of the policy alone.
+        // Do not rearrange tasks if all of them fit, or if the user gave `--order` or `--load`:
+        // these flags ask for the result of the policy alone.
         if best.pending.is_empty() || self.order.is_some() || filling.load.is_some() {
             return Ok(best);
         }
@@ -344,7 +348,7 @@ impl Source {
         })
     }
 
-    /// Which inputs there are, what is in them, and how they were read.
+    /// Describes each input for a report: its name, its contents, and how it was interpreted.
     pub(super) fn described(&self, workload: &Workload, notes: &[String]) -> Vec<(String, String)> {
         let machines = counted(workload.machines.len(), "machine", "machines");
         let gpus = count(workload.gpu_milli() / 1000);
@@ -394,7 +398,8 @@ impl Source {
     }
 }
 
-/// The cluster with all tasks that fit on some machine, if they can all be placed together.
+/// Tries to place all tasks together, by rearranging them. Tasks that fit on no machine at all are
+/// left out. Returns the resulting cluster if that succeeds.
 fn together(
     given: &Given,
     pending: &[Task],

@@ -15,7 +15,8 @@ pub(super) fn fragmentation(input: &Source, filling: Option<&Filling>) -> Step {
     Step::new(what, input.command("fragmentation", filling))
 }
 
-/// Suggests simulating the loss of any machine. `cluster` is what the sentence calls the cluster.
+/// Suggests a command that simulates the loss of any one machine. `cluster` is the phrase by which
+/// the suggestion refers to the cluster, such as "the cluster".
 pub(super) fn lose_any(cluster: &str, input: &Source, filling: &Filling) -> Step {
     let what = format!("See whether {cluster} survives the loss of any machine");
     let command = input.command("what-if", Some(filling));

@@ -6,10 +6,11 @@ use std::process::ExitCode;
 use tepui_plan::input::Unmodelled;
 use tepui_what_if::Losses;
 
-/// The exit status if the planner cannot tell.
+/// The exit status if the planner cannot tell whether the cluster survives.
 pub(super) const EXIT_CANNOT_TELL: u8 = 7;
 
-/// The most rules that the first line names. A note has all of them.
+/// The maximum number of unmodelled rules to name in the first line of the answer. A note below it
+/// lists all of them.
 const RULES_MAX: usize = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -27,7 +28,7 @@ pub(super) struct Evidence<'a> {
     /// `None` if the user named the machines to lose.
     pub(super) losses: Option<&'a Losses>,
     pub(super) unmodelled: &'a Unmodelled,
-    /// Whether the user gave the size of the sample.
+    /// Whether the user explicitly asked for a sample of the losses, with `--draws`.
     pub(super) wants_sample: bool,
     pub(super) is_strict: bool,
 }
@@ -43,9 +44,11 @@ impl Evidence<'_> {
         }
     }
 
-    /// The exit status. `usual` is the one that only says whether all simulations were survived.
+    /// The exit status: 7 if an uncertain verdict must be reported, and otherwise `usual`, the
+    /// status that only says whether the cluster survived all simulations.
     pub(super) fn status(&self, usual: ExitCode) -> ExitCode {
-        // Existing scripts rely on status 0 for a requested sample, and for unmodelled rules.
+        // Without `--strict`, exit with 7 only for a sample that the user did not ask for. Existing
+        // scripts rely on status 0 for a requested sample, and for unmodelled rules.
         let is_unexpected = self.sample().is_some() && !self.wants_sample;
         if self.verdict() == Verdict::CannotTell && (self.is_strict || is_unexpected) {
             return ExitCode::from(EXIT_CANNOT_TELL);

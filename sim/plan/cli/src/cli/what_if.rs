@@ -39,7 +39,8 @@ const SEEDS: u64 = 5;
 /// How many futures are simulated with [`SEEDS`] seeds, if the user gives none.
 const SEEDED_MAX: usize = 8;
 
-/// The default budget for each machine or ten tasks, and for each seed that the user names.
+/// The default budget per machine (or per ten tasks). It is multiplied by the number of seeds that
+/// the user gives.
 const STEPS_EACH: u64 = 250_000;
 
 /// Smaller clusters get the budget of one with this many machines.
@@ -130,7 +131,8 @@ impl WhatIf {
         Ok(changes)
     }
 
-    /// The futures to simulate, and with `--lose-any` the losses that they stand for.
+    /// Returns the sets of changes to simulate. With `--lose-any`, there is one set for each chosen
+    /// loss, and the second value describes these losses.
     fn futures(
         &self,
         simulator: &Simulator<'_>,
@@ -271,7 +273,7 @@ fn coverage(losses: &Losses) -> serde_json::Value {
     json!({ "tried": losses.tried(), "possible": losses.possible })
 }
 
-/// The changes with each of the losses.
+/// Returns one copy of `changes` for each entry of `losses`, with that loss added.
 pub(super) fn futures(changes: &Changes, losses: &Losses) -> Vec<Changes> {
     let future = |lose: &Vec<Loss>| {
         let mut future = changes.clone();
@@ -281,15 +283,17 @@ pub(super) fn futures(changes: &Changes, losses: &Losses) -> Vec<Changes> {
     losses.sets.iter().map(future).collect()
 }
 
-/// Futures that also lose the machines that may be a part of their losses.
+/// Worse variants of the simulated changes. They also lose the machines for which the input leaves
+/// open whether a loss includes them, such as machines without a rack.
 pub(super) struct Unsure<'a> {
     pub(super) futures: Vec<Changes>,
     hosts: BTreeSet<&'a str>,
-    /// The attributes that are missing on these hosts, or spelt in another way.
+    /// The attributes whose values are missing on `hosts`, or are spelt differently there.
     fields: BTreeSet<&'a str>,
 }
 
-/// `any` is the field of `--lose-any`.
+/// Finds the machines that may or may not belong to the losses in `futures`, and builds variants
+/// that lose them too. `any` is the value of `--lose-any`.
 pub(super) fn with_unsure<'a>(
     snapshot: &'a Snapshot,
     futures: &'a [Changes],
@@ -315,11 +319,11 @@ pub(super) fn with_unsure<'a>(
     }
 }
 
-/// Simulates the unsure futures. Returns a sentence for the verdict, which is empty if there are
-/// none.
+/// Simulates the variants that also lose the machines whose rack or zone is unclear. Returns a
+/// sentence to add to the verdict; it is empty if there are no such machines.
 ///
 /// # Errors
-/// If the verdict depends on the unsure machines.
+/// If the verdict depends on whether these machines are lost.
 fn check_unsure(
     unsure: &Unsure<'_>,
     simulator: &Simulator<'_>,
@@ -348,8 +352,9 @@ fn check_unsure(
     )))
 }
 
-/// Simulates the futures with each of these seeds. Without seeds, each future is simulated with one
-/// seed, and then the worst with more, if the seed can matter. Returns each future and its answer.
+/// Simulates each future (a set of changes) with each of the seeds. If no seeds are given, each
+/// future is simulated with one seed, and the worst futures are then repeated with more seeds if
+/// the seed can affect the result. Returns each future with its answer.
 pub(super) fn simulate<'a>(
     simulator: &Simulator<'_>,
     futures: &'a [Changes],
@@ -363,7 +368,8 @@ pub(super) fn simulate<'a>(
     let usual = first..=first.saturating_add(SEEDS - 1);
     for seed in seeds.cloned().unwrap_or(usual) {
         for future in &chosen {
-            // The budget only stops the search for worse cases. Proving survival requires all runs.
+            // Stop for the budget only once a run has failed, because further runs could then only
+            // find worse cases. To prove survival, all runs are needed.
             if failed > 0 && simulator.budget.has_ended() {
                 return Ok(runs.into_iter().unzip());
             }
@@ -382,8 +388,8 @@ pub(super) fn simulate<'a>(
     Ok(runs.into_iter().unzip())
 }
 
-/// Finds how few tasks need to wait after each loss that the cluster does not survive. If the
-/// budget ends, the milder losses are left out.
+/// For each loss that the cluster does not survive, finds the minimum number of tasks that must
+/// wait. If the budget is exhausted, the milder losses are skipped.
 fn best_cases(simulator: &Simulator<'_>, runs: &[Run<'_>]) -> Result<Vec<BestCase>, PlanError> {
     let mut seen = BTreeSet::new();
     let mut found = BTreeMap::new();

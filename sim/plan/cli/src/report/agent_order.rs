@@ -14,7 +14,7 @@ type Value = fn(&Outcome) -> f64;
 const FAILED: Value = |outcome| outcome.failed_pct();
 const FRAGMENTS: Value = |outcome| outcome.mean.frag_pct;
 
-/// The values that sentences compare, with their names.
+/// The metrics by which the report's sentences compare the orders, each with its name.
 const COMPARED: [(&str, Value); 2] = [("failed launches", FAILED), ("fragments", FRAGMENTS)];
 
 const VALUES: [(&str, Value); 7] = [
@@ -108,7 +108,8 @@ impl Compared<'_> {
         )
     }
 
-    /// The highest load, and the orders with the least and the most of a value at this load.
+    /// Returns the highest simulated load, and the two orders that have the lowest and the highest
+    /// `value` at this load.
     fn extremes(&self, value: Value) -> Option<(u32, [(AgentOrder, f64); 2])> {
         let load = *self.loads().last()?;
         let orders = self.orders().into_iter();

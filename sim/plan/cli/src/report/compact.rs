@@ -14,7 +14,7 @@ pub struct Needed {
     pub policy: Policy,
     /// How many tasks of the workload were placed.
     pub tasks: usize,
-    /// How many tasks may have no place on machines that count as enough.
+    /// How many tasks may remain unplaced while a set of machines still counts as enough.
     pub allow_pending: usize,
     /// How many machines are needed with each seed.
     pub machines: Vec<usize>,
@@ -45,7 +45,7 @@ pub struct Compacted<'a> {
     pub seeds: &'a [u64],
     /// The result of each policy.
     pub needed: &'a [Needed],
-    /// Whether the budget ended, so that fewer machines may be enough.
+    /// Whether the search ran out of budget. If so, fewer machines than reported may be enough.
     pub is_cut_short: bool,
 }
 

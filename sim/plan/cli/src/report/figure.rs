@@ -32,7 +32,7 @@ pub(super) fn row(name: &str, values: impl IntoIterator<Item = f64>) -> Row {
     }
 }
 
-/// Bars side by side, one of each kind in each row.
+/// A grouped bar chart: each row has one bar for each of `kinds`, side by side.
 pub(super) fn groups(kinds: &[&str], rows: impl Iterator<Item = Row>, decimals: usize) -> Shape {
     Shape::Groups(Groups {
         kinds: kinds.iter().copied().map(str::to_owned).collect(),
@@ -41,7 +41,7 @@ pub(super) fn groups(kinds: &[&str], rows: impl Iterator<Item = Row>, decimals: 
     })
 }
 
-/// A bar of counts for each row, with a part of each kind.
+/// A stacked bar chart of counts: each row is one bar, with a segment for each of `kinds`.
 pub(super) fn stacks(kinds: &[&str], tones: &[Tone], rows: impl Iterator<Item = Row>) -> Shape {
     Shape::Stacks(Stacks {
         kinds: kinds.iter().copied().map(str::to_owned).collect(),
@@ -52,7 +52,7 @@ pub(super) fn stacks(kinds: &[&str], tones: &[Tone], rows: impl Iterator<Item = 
     })
 }
 
-/// A line for each name, over a vertical axis that begins at 0.
+/// A line chart with one line for each named series. The vertical axis begins at 0.
 pub(super) fn lines(all: impl IntoIterator<Item = (String, Vec<(f64, f64)>)>) -> Shape {
     let curves = all
         .into_iter()

@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use tepui_plan::grow::MixLeft;
 use tepui_render::{Cell, Table};
 
-/// The most shapes of tasks in a picture.
+/// The maximum number of task shapes to show in a picture.
 const SHOWN_MAX: usize = 16;
 
-/// The most shapes of tasks in a table on the page.
+/// The maximum number of task shapes to list in a table of the HTML report.
 const LISTED_MAX: usize = 40;
 
 /// How many tasks of one shape fit.
@@ -26,8 +26,8 @@ pub struct Fitted {
     pub fit_more: i64,
     /// How many more tasks of this shape would fit if all free resources were on one machine.
     pub by_totals: i64,
-    /// What prevents more such tasks, and on how many machines: a resource, or constraints and
-    /// limits.
+    /// For each reason why no more such tasks fit, the number of machines to which it applies. A
+    /// reason is a resource that runs out, or constraints and limits.
     pub runs_out: BTreeMap<String, usize>,
 }
 
@@ -175,7 +175,7 @@ impl Headroom<'_> {
         }
     }
 
-    /// The first shapes, as many as a table on the page shows.
+    /// The same results, cut to the number of shapes that a table of the HTML report shows.
     fn listed(&self) -> Headroom<'_> {
         Headroom {
             machines: self.machines,
@@ -219,7 +219,7 @@ impl Headroom<'_> {
             .table()
     }
 
-    /// All that prevents more tasks on any machine, the most frequent first.
+    /// All reasons why no more tasks fit on some machine, the most frequent first.
     fn resources(&self) -> Vec<(&str, usize)> {
         let mut sums: BTreeMap<&str, usize> = BTreeMap::new();
         for (resource, machines) in self.shapes.iter().flat_map(|shape| &shape.runs_out) {

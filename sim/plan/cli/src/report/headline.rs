@@ -45,13 +45,13 @@ pub struct Baseline {
     pub machines: usize,
     /// How many tasks run on the machines given in the input.
     pub running: usize,
-    /// Tasks that a policy placed, because the input does not tell where they run.
+    /// The tasks that a policy placed, because the input does not say where they run.
     pub placed: Option<Placed>,
     /// How many tasks fit on no machine.
     pub pending: usize,
 }
 
-/// How tasks were placed for which the input names no machine.
+/// How the planner placed the tasks for which the input names no machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Placed {
     /// The number of these tasks.

@@ -1,4 +1,5 @@
-//! The first sentences of an answer about losses: after which of them all tasks have a place.
+//! The opening sentences of an answer about losses. They say which losses the cluster survives, and
+//! which leave tasks waiting.
 
 use super::Columns;
 use super::words::{count, counted, listed};
@@ -8,10 +9,10 @@ use tepui_core::words::by_number;
 use tepui_render::{Cell, Table};
 use tepui_what_if::{BestCase, TooFew};
 
-/// The most losses to name together.
+/// The maximum number of losses to name in one list.
 const NAMES_MAX: usize = 8;
 
-/// The most numbers of tasks without a place to name.
+/// The maximum number of different counts of unplaced tasks to list in one sentence.
 const NUMBERS_MAX: usize = 6;
 
 /// The most applications to name.
@@ -24,20 +25,21 @@ pub(super) struct Outcome<'a> {
     pub(super) lost: String,
     /// Whether the simulated cluster survives with every seed.
     pub(super) survives: bool,
-    /// How many more tasks wait in the simulation: the median and the most.
+    /// How many more tasks wait than before the loss: the median and the maximum over the simulated
+    /// seeds.
     pub(super) waits: (usize, usize),
     /// The fewest tasks that must wait; `None` if that is unknown.
     pub(super) best: Option<&'a BestCase>,
 }
 
-/// What decides whether tasks wait.
+/// Why tasks wait after a loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Reason {
     /// The lower and upper bound for the number of tasks that cannot be placed in any way.
     NoPlace(usize, usize),
     /// All tasks can be placed if this many running tasks are moved.
     Moves(usize),
-    /// All tasks can be placed in the right order.
+    /// All tasks would fit if they were placed in another order.
     Order,
     /// Something else, such as a quota.
     Other,
@@ -53,7 +55,7 @@ impl Outcome<'_> {
         }
     }
 
-    /// How many tasks have no place at all, for a table.
+    /// A table cell with the number of tasks that cannot be placed in any way.
     pub(super) fn without_a_place(&self) -> Cell {
         match self.reason() {
             _ if self.survives => Cell::from(0_usize),
@@ -72,7 +74,8 @@ impl Outcome<'_> {
     }
 }
 
-/// Where each task fits after each loss, for programs.
+/// A machine-readable table that lists, for each loss, the machine on which each affected task can
+/// be placed.
 pub(super) fn places(best_cases: &[BestCase]) -> Table {
     let all = best_cases.iter();
     Columns::of(all.flat_map(|best| best.places.iter().map(move |one| (best, one))))
@@ -124,8 +127,9 @@ pub(super) fn of_one(outcome: &Outcome<'_>, title: &str) -> String {
     [vec![first], too_few].concat().join(" ")
 }
 
-/// Sentences about several losses, called `cases`, of which the cluster does not survive all. It
-/// survives `unlisted` more than those in `outcomes`.
+/// Sentences about several losses, at least one of which the cluster does not survive. `cases` is
+/// the noun for these losses. `unlisted` is the number of survived losses that are not in
+/// `outcomes`.
 pub(super) fn of_many(outcomes: &[Outcome<'_>], unlisted: usize, cases: &str) -> String {
     let held = outcomes.iter().filter(|one| one.survives).count() + unlisted;
     let tried = outcomes.len() + unlisted;
@@ -144,7 +148,8 @@ pub(super) fn of_many(outcomes: &[Outcome<'_>], unlisted: usize, cases: &str) ->
     }
     let no_place = with(|reason| matches!(reason, Reason::NoPlace(..)));
     if !no_place.is_empty() {
-        // Without a lower bound, a better search might place them all.
+        // Claim that nothing helps only if a lower bound proves it. Otherwise a better search might
+        // still place all tasks.
         let is_proven = |one: &&Outcome<'_>| one.best.is_some_and(|best| best.least > 0);
         let how = match no_place.iter().all(is_proven) {
             true => ", whatever is done",
@@ -200,8 +205,8 @@ pub(super) fn of_many(outcomes: &[Outcome<'_>], unlisted: usize, cases: &str) ->
     sentences.join(" ")
 }
 
-/// How many tasks have no place after which losses, the most first: `16 tasks have no place after
-/// the loss of rack=r1, 2 after r2 or r3`.
+/// Lists how many tasks cannot be placed after each loss, the worst loss first: `16 tasks have no
+/// place after the loss of rack=r1, 2 after r2 or r3`.
 fn numbers(outcomes: &[&Outcome<'_>]) -> String {
     let range = |one: &Outcome<'_>| one.best.map(|best| (best.most, best.least));
     let ranges: BTreeSet<Reverse<(usize, usize)>> = outcomes
@@ -239,7 +244,8 @@ fn numbers(outcomes: &[&Outcome<'_>]) -> String {
     text
 }
 
-/// `rack=` if a single rack is lost each time.
+/// The prefix that the names of all these losses share, such as `rack=`. `None` unless each loss is
+/// a single value of the same field.
 fn common_field<'a>(outcomes: &[&'a Outcome<'_>]) -> Option<&'a str> {
     let field = |one: &&'a Outcome<'_>| match one.lost.contains(", ") {
         true => None,
@@ -262,7 +268,7 @@ fn names(outcomes: &[&Outcome<'_>]) -> String {
         .map(|(number, one)| {
             let rest = field.and_then(|field| one.lost.strip_prefix(field));
             match rest {
-                // Only the first name keeps its field.
+                // Write the prefix, such as `rack=`, only before the first name.
                 Some(value) if number > 0 => value.to_owned(),
                 _ => one.lost.clone(),
             }

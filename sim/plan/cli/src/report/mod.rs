@@ -95,7 +95,7 @@ impl Report {
                 page.table(table);
             }
         }
-        // Commands are long: they must not hide the answer on a small screen.
+        // The suggested commands are long, and must not push the answer off a small screen.
         if !headline.next.is_empty() {
             page.heading("What to do next");
         }

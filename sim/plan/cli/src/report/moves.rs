@@ -11,7 +11,8 @@ use tepui_plan::compact::room::RoomMade;
 use tepui_plan::compact::spread::{Violation, least_moves};
 use tepui_render::{Cell, Table};
 
-/// The most violations that a sentence names, and the most numbers of each.
+/// The maximum number of violations to name in a sentence, and the maximum number of instance
+/// counts to show for each violation.
 const NAMED_MAX: (usize, usize) = (3, 8);
 
 /// Names violations: `web is 3/3/0 under zone:GROUP_BY:3`.
@@ -32,7 +33,7 @@ pub fn violated(all: &[Violation]) -> String {
     })
 }
 
-/// Says how many moves are needed at least.
+/// Describes how the number of `moves` compares with `least`, its proven lower bound.
 fn proven(moves: usize, least: usize) -> String {
     match moves == least {
         true => "no fewer are enough".to_owned(),
@@ -40,7 +41,7 @@ fn proven(moves: usize, least: usize) -> String {
     }
 }
 
-/// Says which violations there are, and which are left after so many moves.
+/// Describes the violations `before` the moves, and those that remain `after` them.
 #[must_use]
 pub fn spread_verdict(before: &[Violation], moves: usize, after: &[Violation]) -> String {
     let now = violated(before);
@@ -169,7 +170,7 @@ impl Moved<'_> {
         table
     }
 
-    /// A picture of how much benefit the moves bring up to each total cost.
+    /// A chart of the cumulative benefit of the moves against their cumulative cost.
     fn picture(&self) -> Figure {
         let mut cost = 0;
         let mut benefit = 0;

@@ -98,7 +98,7 @@ impl Emptied<'_> {
             .count()
     }
 
-    /// What is proven about how many machines any plan could drain.
+    /// Describes the proven upper bound for the number of machines that any plan could drain.
     fn most(&self) -> String {
         match self.drained.most {
             most if most == self.drained.freed.machines => "no plan could free more".to_owned(),
@@ -106,7 +106,8 @@ impl Emptied<'_> {
         }
     }
 
-    /// What still runs on a machine that has no tasks to move: nothing, or only per-host daemons.
+    /// Words for what still runs on a machine that has no tasks to move: nothing, or only per-host
+    /// daemons.
     fn nothing(&self) -> String {
         let daemons = self.snapshot.daemons();
         match daemons.is_empty() {
@@ -135,7 +136,8 @@ impl Emptied<'_> {
         format!("Then {spare} {left} may fail, any one of them, and all tasks still have a place.")
     }
 
-    /// The machines that can be switched off, grouped by rack, or by zone without racks.
+    /// The machines that can be switched off, grouped by rack. If the machines have no racks, they
+    /// are grouped by zone.
     #[must_use]
     pub fn groups(&self) -> Vec<(String, Group<'_>)> {
         let all = self.drained.machines.iter().zip(&self.snapshot.machines);
@@ -219,8 +221,8 @@ impl Emptied<'_> {
         first.into_iter().chain(blocked).collect()
     }
 
-    /// A phrase about how many moves only free capacity on machines that stay on. Empty if there
-    /// are none.
+    /// A phrase that counts the moves which do not empty a machine, but only free capacity for
+    /// other moved tasks. Empty if there are no such moves.
     fn making_room(&self) -> String {
         let moves = self.drained.moves.iter();
         let stays = |step: &&Move| !self.drained.machines[step.from].together;
@@ -233,7 +235,8 @@ impl Emptied<'_> {
         }
     }
 
-    /// The tasks that keep machines on because they have no other place.
+    /// The tasks that prevent their machines from being switched off, because they fit nowhere
+    /// else.
     fn blocking(&self) -> impl Iterator<Item = &Task> {
         let machines = self.drained.machines.iter();
         let blocking = machines.filter_map(|one| one.blocked_by);

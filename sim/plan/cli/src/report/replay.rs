@@ -14,8 +14,8 @@ const SHOWN: [u32; 4] = [80, 90, 100, 130];
 /// highest load in the tables is used.
 const COMPARED: u32 = 100;
 
-/// All tasks count as placed up to a load if the allocated GPUs are at most this many percentage
-/// points below this load.
+/// The tolerance, in percentage points: all tasks count as placed at a given load if the allocated
+/// share of the GPUs is at most this far below that load.
 const LAGS: f64 = 0.5;
 
 /// The label of the axis of loads.
@@ -80,7 +80,8 @@ impl Compared<'_> {
         Some(self.by_load(policy, of).range(..=load).next_back()?.1.mean)
     }
 
-    /// The load for comparisons, and the mean of a value there for each policy.
+    /// Returns the load at which policies are compared, and each policy's mean of the metric `of`
+    /// at that load.
     fn compared(&self, of: fn(&AtLoad) -> f64) -> Option<(u32, Vec<(ReplayPolicy, f64)>)> {
         let load = self.compared_at()?;
         let mean = |policy: &ReplayPolicy| Some((*policy, self.at(*policy, of, load)?));

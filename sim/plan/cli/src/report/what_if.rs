@@ -21,7 +21,7 @@ const BARS_MAX: usize = 24;
 /// chosen.
 const KINDS_MAX: usize = 4;
 
-/// The most names of other kinds of waiting tasks.
+/// The maximum number of further kinds of waiting tasks that are only named, without a reason.
 const NAMES_MAX: usize = 12;
 
 /// The results of several simulations of one cluster.
@@ -34,7 +34,7 @@ pub struct Futures<'a> {
     /// The losses that were checked, which may be more than those in `answers`. `None` if the user
     /// named them.
     pub losses: Option<&'a Losses>,
-    /// How few tasks need to wait, for losses that the cluster does not survive.
+    /// The minimum number of tasks that must wait, for each loss that the cluster does not survive.
     pub best_cases: &'a [BestCase],
 }
 
@@ -50,8 +50,8 @@ impl<'a> Case<'a> {
         self.answers.iter().all(|answer| answer.survives)
     }
 
-    /// The result that stands for this loss: the median. If the cluster survives the median but not
-    /// every seed, it is the worst one.
+    /// The result that represents this loss: the median over the seeds. If the cluster survives in
+    /// the median result but not with every seed, the worst result is used instead.
     fn typical(&self) -> &'a Answer {
         let median = self.answers[(self.answers.len() - 1) / 2];
         match median.survives {

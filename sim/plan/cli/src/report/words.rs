@@ -34,7 +34,8 @@ pub(super) fn listed(names: &[String], comma: &str, word: &str) -> String {
     }
 }
 
-/// The first `most` names with commas. `rest` makes the end from the number of others, if any.
+/// Joins the first `most` names with commas. If there are more, `rest` is called with the number of
+/// omitted names, and its result is appended.
 pub(crate) fn first_of(
     names: impl IntoIterator<Item = impl ToString>,
     most: usize,

@@ -10,7 +10,8 @@ use tepui_plan_readers::ARCHITECTURE;
 /// The attributes in which machines state their architecture.
 const ATTRIBUTES: [&str; 4] = [ARCHITECTURE, "attr.cpu.arch", "arch", "architecture"];
 
-/// On a smaller node, the kubelet and the system leave next to nothing to pods.
+/// The minimum memory of a usable Kubernetes node. On a smaller node, the kubelet and the system
+/// leave almost no memory for pods.
 const NODE_MIB_MIN: i64 = 2048;
 
 /// Removes the types that cannot run the existing tasks. Returns a note for each reason.
@@ -59,7 +60,7 @@ fn keep(
         .filter(|kind| !is_usable(kind))
         .map(|kind| kind.name.as_str())
         .collect();
-    // If the list contains only such types, the user chose them deliberately.
+    // Remove nothing if this would remove every type: the user then chose these types deliberately.
     if others.is_empty() || others.len() == types.len() {
         return None;
     }

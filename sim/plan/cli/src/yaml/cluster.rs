@@ -173,7 +173,8 @@ fn build(file: &File, policy: Policy) -> Result<Given, Wrong> {
     let mut snapshot = Snapshot::default();
     let machines = file.machines.iter().map(|one| one.value.count.unwrap_or(1));
     let tasks = file.running.iter().chain(&file.arrivals);
-    // A single count that is too large has an error of its own, with its line.
+    // Cap each count here. A single count that is too large is reported later, by an error that
+    // names its line.
     let counts = machines.chain(tasks.map(|one| one.value.instances));
     let sum = counts.map(|count| count.min(COUNT_MAX) as usize).sum();
     files::check_count(sum, "machines and instances").map_err(|why| (1, why.to_string()))?;

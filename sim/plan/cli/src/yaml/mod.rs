@@ -14,8 +14,8 @@ use tepui_plan::PlanError;
 use tepui_plan::input::{Given, Wanted};
 use tepui_plan_readers::Document;
 
-/// Reads what should run in addition: YAML with `applications`, or Marathon's definitions. Their
-/// rules that are not modelled are added to `given`.
+/// Reads a release file, which lists additional applications to run: YAML with `applications`, or
+/// Marathon app definitions. Rules in it that the planner does not model are recorded in `given`.
 ///
 /// # Errors
 /// If the file is invalid. The error names the line or the app.

@@ -133,7 +133,8 @@ pub fn read_types(
     Ok(types)
 }
 
-/// Gives a cloud's types disk and ports. Without them, a task that needs any would fit on no type.
+/// Adds disk and ports to the machine types from a cloud's price list, which has neither. Otherwise
+/// a task that needs disk or ports would fit on no type.
 fn equip(types: &mut [MachineType], snapshot: &Snapshot) -> Option<String> {
     let present = || snapshot.machines.iter().map(|one| one.capacity);
     let disk = present().map(|one| one.disk_mib).max()?;

@@ -69,8 +69,8 @@ fn nothing_is_bought_where_another_policy_needs_nothing() {
         0,
         &["Buy 20 small for 2,000 at 100%.", "No mix costs less."],
     );
-    // All tasks also have a place in the answers to other questions: `fit` first places the tasks
-    // of the list, and `compact` names the policy with which not all of them fit.
+    // The other subcommands also find a placement for all tasks: `fit` first places the listed
+    // tasks, and `compact` names the policy that cannot place all of them.
     let placed = "60 machines with 400 tasks, placed by";
     let page = says(
         "policy-fit",
@@ -109,8 +109,8 @@ arrivals: [ { name: web, instances: 9, shape: 'cpus=1,mem=512' } ]";
     );
 }
 
-/// The two instances without a place need a host of their own each, and a second rack. The lower
-/// bound takes only the hosts into account.
+/// Tests that the gap to the lower bound is shown as `-` when it is unknown. The bound accounts for
+/// instances that need a host of their own, but not for instances that need another rack.
 #[test]
 fn an_unknown_gap_is_no_number() {
     let cluster = "
@@ -171,7 +171,8 @@ fn what_was_not_understood_is_part_of_the_answer() {
         page.contains("Alone, there is capacity for 1 of 2 kinds of tasks."),
         "{page}"
     );
-    // A column whose name suggests a count gets a question instead.
+    // If a column's name suggests that it may be a count, the planner asks the user instead of
+    // guessing.
     let count = "Job,Cores,RAM_GiB,Tier\ndb,1,1,2\nweb,1,1,2\n";
     let texts = [
         "Note: ",

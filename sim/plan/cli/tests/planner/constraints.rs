@@ -23,7 +23,7 @@ fn refs(machines: &[Machine]) -> Vec<&Machine> {
     machines.iter().collect()
 }
 
-/// The machines on which the constraint allows one more instance. `instances` has the machine of
+/// The machines on which the constraint allows one more instance. `instances` lists the machine of
 /// each existing instance.
 fn allowed(constraint: &str, racks: &[&str], instances: &[usize]) -> Vec<usize> {
     let machines = machines(racks);

@@ -1,4 +1,4 @@
-//! Tests the irregular parts of what Slurm and Kubernetes print.
+//! Tests irregular cases in the output of Slurm and Kubernetes.
 
 use crate::pages::ask;
 use serde_json::{Value, json};
@@ -14,7 +14,8 @@ fn says(name: &str, files: &[(&str, &str)], command: &str, texts: &[&str]) -> St
     page
 }
 
-/// Asks how many more cpus a node with 16 has beside these jobs.
+/// Runs the planner on a Slurm node with 16 cpus and these `jobs`, asks how many more cpus fit, and
+/// checks that the answer contains `texts`.
 fn slurm(name: &str, jobs: &str, texts: &[&str]) {
     let jobs = jobs.replace("TWO", "cpu=2,mem=1G,node=1");
     let jobs = format!("JobID|JobName|State|NodeList|Constraints|ReqTRES\n{jobs}\n");
@@ -62,7 +63,7 @@ fn pod(name: &str, requests: &Value) -> Value {
             "spec": { "nodeName": "n1", "containers": containers, "tolerations": null } })
 }
 
-/// A list that names no kinds.
+/// A Kubernetes list of these items, without any `kind` field.
 fn list(items: &[Value]) -> String {
     json!({ "apiVersion": "v1", "items": items }).to_string()
 }

@@ -178,8 +178,9 @@ fn what_was_bought_is_kept() {
     )
     .unwrap();
     let mixes: Vec<&[usize]> = points.iter().map(|point| point.mix.as_slice()).collect();
-    // For sixteen tasks alone, one big machine would be cheaper, but the two small ones of the
-    // first moment are kept. For the last moment, this mix is the cheapest.
+    // Starting from nothing, one big machine would be cheaper for sixteen tasks, but the two small
+    // machines that were bought first must be kept. At the last stage of growth, this mix is the
+    // cheapest anyway.
     assert_eq!(mixes, [[2, 0], [2, 1], [2, 1], [2, 1]]);
     let figures: Vec<_> = points.iter().map(|p| (p.tasks, p.bound_milli)).collect();
     assert_eq!(figures, [(8, 2000), (16, 3500), (16, 3500), (24, 5500)]);

@@ -351,8 +351,9 @@ fn a_role_sees_what_is_free_for_it() {
     assert_eq!(fit_more(&given, "*", "cpus=0.5"), 6);
 }
 
-/// A task uses unreserved resources while its role's reservation is free. Then these resources are
-/// not free for others, and the whole reservation is still free for the role.
+/// Tests a task that uses unreserved resources although its role's reservation is free. The
+/// resources that it uses must not count as free for other roles, and the whole reservation must
+/// still count as free for its role.
 #[test]
 fn what_is_used_is_what_the_master_says() {
     let agent = serde_json::json!({
@@ -406,7 +407,8 @@ fn tasks_are_read_from_a_state() {
     );
     let given = pages(&[&state]);
     let running = &given.snapshot.running;
-    // What is in use beyond the two tasks stays where it is.
+    // The resources that are in use beyond the two listed tasks become a third, placeholder task on
+    // the agent.
     assert_eq!((running.len(), running[2].task.shape.cpu_milli), (3, 1100));
     assert_eq!(
         (&*running[0].task.application, &*running[0].task.role),

@@ -15,7 +15,7 @@ pub fn file(name: &str, text: &str) -> PathBuf {
     path
 }
 
-/// New users made these mistakes in their first lists.
+/// The cases are mistakes that new users typically make in their lists.
 #[test]
 fn lists_are_questioned_where_they_cannot_be_meant() {
     let header = "Server;Cores;RAM (GB)";
@@ -83,8 +83,8 @@ fn tasks_share_gpus_in_any_order() {
         }
         read_lists(&nodes, Some(&file(name, &tasks)), &Mapping::default())
     };
-    // The tasks fit on two GPUs, but not if each gets the first GPU with room: then the last task
-    // of `six` has no place, in the order of the list and also with the largest first.
+    // The tasks fit on two GPUs, but not by first fit. With first fit, the last task of the case
+    // `six` cannot be placed, whether tasks are taken in list order or largest first.
     for (name, shares) in [
         ("four.csv", &[500, 400, 600, 500][..]),
         ("six.csv", &[440, 360, 320, 320, 280, 280]),

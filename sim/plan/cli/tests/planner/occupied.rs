@@ -140,7 +140,8 @@ running:
     );
 }
 
-/// Rack r0 gets a fourth instance before the first one in r2 holds it back.
+/// While rack r2 has no instance, `GROUP_BY` does not compare other racks with it. So r0 can get a
+/// fourth instance, as long as that happens before r2 gets its first.
 #[test]
 fn used_racks_run_ahead_of_one_that_is_still_empty() {
     let given = cluster(
@@ -172,7 +173,8 @@ fn a_cluster() -> impl Strategy<Value = String> {
 }
 
 proptest! {
-    /// Instances that run already may violate the constraints.
+    /// The formula computes the same number as placing tasks one by one, even if the running
+    /// instances already violate the constraints.
     #[test]
     fn the_formula_is_what_placing_gives_with_constraints_and_limits(
         machines in prop::collection::vec((3_i64..9, 0..4, 0_usize..4), 1..8),

@@ -1,5 +1,6 @@
-//! Tests that a placement which exists counts: tasks that run have a place, and after a loss an
-//! answer tells apart what has no place and what the order of the offers leaves waiting.
+//! Tests that the planner finds a placement whenever one exists. Tasks that already run must count
+//! as placeable. After a loss, the answer must distinguish tasks that fit nowhere from tasks that
+//! wait only because of the order of offers.
 
 use crate::clusters::{machine, shape, task};
 use crate::pages::ask;
@@ -51,8 +52,8 @@ fn tasks_that_run_have_a_place() {
     );
 }
 
-/// Of what is lost with rack r2, all fits on r1 if the large tasks come first or the small ones go
-/// where these leave room. Only rack r3 has GPUs.
+/// If rack r2 is lost, all its tasks fit on r1, but only if the large tasks are placed first, or
+/// the small ones leave capacity for them. Only rack r3 has GPUs.
 const THREE_RACKS: &str = "
 machines:
   - { name: m, count: 8, resources: 'cpus:4;mem:8192', attributes: { rack: r1 } }
@@ -84,7 +85,8 @@ fn an_unlucky_order_is_no_lack_of_machines() {
     says("racks", THREE_RACKS, lose, 2, &texts);
 }
 
-/// After the loss of m-3, the large task fits on m-1 only if the running one there moves to m-2.
+/// After the loss of m-3, the large task fits on m-1 only if the task that runs on m-1 moves to
+/// m-2.
 #[test]
 fn a_place_that_needs_moves_is_named_as_such() {
     let cluster = "
@@ -129,8 +131,8 @@ fn drained(tasks: &[(usize, i64, i64, bool)], exempt: &[&str]) -> Drained {
     drain(&snapshot, &terms, &measure, Policy::FirstFit, 1)
 }
 
-/// The tasks of the first machine fit on the others, but not if the larger one takes the first
-/// place that it finds.
+/// The two tasks of the first machine fit on the other machines, but not if the larger task takes
+/// the first machine on which it fits.
 #[test]
 fn a_machine_may_fail_if_there_is_any_place_for_its_tasks() {
     let tasks = [
@@ -143,8 +145,9 @@ fn a_machine_may_fail_if_there_is_any_place_for_its_tasks() {
     assert_eq!((drained.freed.machines, drained.spare), (0, 1..=1));
 }
 
-/// The first machine can be switched off only if the task that must be alone makes room for its
-/// task. The machines of the other tasks stay on.
+/// The first machine can be switched off only if the constrained task (2 cpus, one per host) moves
+/// away, which frees capacity for the first machine's task. The other two machines have pinned
+/// tasks, and stay on.
 #[test]
 fn constrained_tasks_make_room_too() {
     let tasks = [

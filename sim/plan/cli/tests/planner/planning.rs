@@ -154,7 +154,7 @@ fn reports_are_whole_and_the_same_to_the_byte() {
             page.contains(&format!("tepui plan {}", command[0])),
             "{command:?}"
         );
-        // The SVG format has a name that looks like an address, but nothing is fetched from there.
+        // The SVG namespace looks like a URL, but browsers fetch nothing from it.
         let page = page.replace("http://www.w3.org/2000/svg", "");
         for fetched in [
             "http:", "https:", "src=", "url(", "@import", "<link", "<script",
@@ -233,7 +233,8 @@ fn what_does_not_fit_is_bought_as_suggested() {
     // have it.
     assert_eq!(buy("c.yaml", "cpus=1,constraint=rack:LIKE:r9").0, 2);
 
-    // Only compact obeys rules in a shape, so what-if must refuse them.
+    // `compact` honours a role, an app or a constraint in a shape. `what-if` cannot, so it must
+    // reject such a shape.
     let room = "compact --cluster c.yaml --moves 3 --for-shape";
     let what_if = "what-if --cluster c.yaml --shape";
     for command in [room, what_if] {

@@ -10,7 +10,7 @@ types:
 - { name: gpu-r3, cpus: 16, mem: 65536, gpus: 2, price: 95, attributes: { rack: r3 } }
 ";
 
-/// The sentence in large letters.
+/// Runs a command, and returns the headline of its HTML report.
 fn verdict(name: &str, cluster: &str, command: &str) -> String {
     let files = [("c.yaml", cluster), ("t.yaml", TYPES)];
     let (_, page) = ask(name, &files, command);
@@ -49,7 +49,7 @@ fn all_policies_together_buy_no_more_than_any_of_them() {
     assert_eq!(named, found);
     let files = [("c.yaml", FOUR_RACKS), ("t.yaml", TYPES)];
     let (_, page) = ask("another", &files, &format!("{grow} --policy Random"));
-    // Tasks make room for each other, so that a bad policy costs nothing here.
+    // The search rearranges tasks, so even a bad policy reaches the lowest price here.
     assert!(page.contains("no mix costs less."), "{page}");
     assert!(!page.contains("with another policy"), "{page}");
 }
@@ -202,7 +202,8 @@ fn tasks_move_away_for_a_daemon_on_full_hosts() {
 machines: [ { name: a, count: 6, resources: 'cpus:4;mem:4096' } ]
 running: [ { name: web, instances: 12, shape: 'cpus=2,mem=64' } ]
 arrivals: [ { name: log, instances: 6, shape: 'cpus=1,mem=64', constraints: [hostname:UNIQUE] } ]";
-    // One task leaves each host. Beside the daemon, a new machine fits three of them.
+    // Each of the six hosts must give up one `web` task for the daemon. A new machine fits three
+    // `web` tasks next to its own daemon instance, so two machines are needed.
     let found = verdict("daemon", cluster, "grow --cluster c.yaml --types t.yaml");
     let moves = "Move tasks away: buy 2 small for 18 after 6 moves of running tasks.";
     assert!(found.ends_with(moves), "{found}");

@@ -66,7 +66,8 @@ fn racks_with_as_much_stranded_are_named_together() {
     says("tie", ALIKE, "fragmentation --cluster c.yaml", 0, &texts);
     let page = Path::new(env!("CARGO_TARGET_TMPDIR")).join("pages-tie/page.html");
     let page = fs::read_to_string(page).unwrap();
-    // The first picture follows the headline, is about the same resource, and names machines.
+    // The first picture comes after the headline, is about the same resource as the headline, and
+    // names machines.
     let (before, rest) = page.split_once("<svg").unwrap();
     let (picture, _) = rest.split_once("</svg>").unwrap();
     assert!(

@@ -66,8 +66,8 @@ fn a_role_uses_its_own_first_then_what_is_above_then_what_is_for_all() {
     let above = rules.tenant(&demand("a", 4));
     rules.add(0, &above);
     assert_eq!(room(&rules, &free), [2, 2, 2, 2, 2]);
-    // Tasks are not bound to certain reservations: when tasks of `a/b` end, those of `a` use the
-    // resources that are reserved for `a` again.
+    // Tasks are not tied to a particular reservation. When the tasks of `a/b` end, the tasks of `a`
+    // count against the reservation of `a` again.
     (0..4).for_each(|_| rules.remove(0, &below));
     assert_eq!(room(&rules, &free), [3, 6, 6, 3, 3]);
 }

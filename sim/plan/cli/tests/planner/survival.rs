@@ -18,7 +18,8 @@ fn hosts(count: usize, per_rack: usize) -> String {
     "sn,cpu_milli,memory_mib,gpu,attributes\n".to_owned() + &rows.collect::<String>()
 }
 
-/// A task with so many cpus on each of the first hosts.
+/// CSV rows for `count` tasks of `web` with `cpus` cpus each, one on each of the first `count`
+/// hosts.
 fn web(count: usize, cpus: usize, constraint: &str) -> String {
     let rows = (0..count).map(|n| format!("web{n},{cpus}000,1024,0,h{n},web,{constraint}\n"));
     TASKS.to_owned() + &rows.collect::<String>()
@@ -187,7 +188,8 @@ fn shortcuts_miss_no_loss_that_a_simulation_fails() {
                 assert!(shown.contains(&changes.lose), "{seed}: {}", machine.name);
             }
         }
-        // This simulates at most 17 losses, so any others were proven.
+        // With no random draws, at most 17 losses are simulated. Any further losses that count as
+        // tried were proven safe without a simulation.
         any.draws = Some(0);
         let few = simulator.losses(&any, &Changes::default(), &settings);
         shortcuts += few.unwrap().tried().saturating_sub(17);
@@ -224,7 +226,8 @@ fn the_machines_that_survive_a_rack_are_spread_over_the_racks() {
     says("typo", [&nodes, &tasks], "compact --survive rak", 1, &[]);
 }
 
-/// The tightest plan fills both hosts on which `db` may run, and no other host is a spare for it.
+/// `db` may run on only two hosts. The plan that drains the most machines fills both, and no other
+/// host can be a spare for `db`, so capacity must be left free on these two.
 #[test]
 fn room_stays_free_where_a_task_has_its_only_other_place() {
     let nodes = hosts(8, 2);

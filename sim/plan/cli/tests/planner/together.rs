@@ -1,4 +1,4 @@
-//! Tests what there is to buy where tasks can make room for each other.
+//! Tests purchases in cases where rearranging tasks frees enough capacity to buy less.
 
 use crate::clusters::{machine, shape, task};
 use proptest::prelude::*;
@@ -25,7 +25,8 @@ fn kind(cpus: i64, price: i64) -> MachineType {
     }
 }
 
-/// Machines with so many cpus, and tasks that run on them: the cpus of each, and its machine.
+/// A cluster with one machine for each entry of `machines`, which gives its cpus. `running` lists
+/// the cpus and the machine of each running task.
 fn cluster(machines: &[i64], running: &[(i64, usize)]) -> Snapshot {
     let machines = machines.iter().enumerate();
     let running = running.iter().enumerate();
@@ -75,7 +76,8 @@ fn bought(snapshot: &Snapshot, pending: &[Task], types: &[MachineType]) -> (Best
 
 #[test]
 fn a_placement_that_no_order_gives_is_found() {
-    // Seven cpus are used by 3 + 2 + 2. The policy puts both large tasks on the first machine.
+    // The tasks fit only as 3 + 2 + 2 cpus on each machine. The policy alone misses that, because
+    // it puts both 3-cpu tasks on the first machine.
     let snapshot = cluster(&[7, 7], &[]);
     let pending = tasks(&[3, 3, 2, 2, 2, 2]);
     let (found, _) = bought(&snapshot, &pending, &[kind(7, 5)]);
@@ -94,7 +96,8 @@ fn a_placement_that_no_order_gives_is_found() {
 
 #[test]
 fn the_usual_mix_has_a_bound_with_any_budget() {
-    // Twice as many tasks use all cpus, but only as 3 + 2 + 2 on each machine.
+    // After the workload doubles, the tasks need all cpus, and fit only as 3 + 2 + 2 on each
+    // machine.
     let running = [(3, 0), (3, 0), (2, 1), (2, 1), (2, 1), (2, 1)];
     let snapshot = cluster(&[13, 15], &running);
     let seeded = (&Measure::new(&[], []), 1);

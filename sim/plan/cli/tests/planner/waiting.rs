@@ -1,5 +1,5 @@
-//! Tests the reasons that `plan what-if` gives for tasks that wait: once the reason is removed, the
-//! tasks run.
+//! Tests the reasons that `plan what-if` gives for waiting tasks, by checking that the tasks run
+//! once the stated reason is removed.
 
 use crate::pages::ask;
 
@@ -29,8 +29,8 @@ running:
     )
 }
 
-/// While rack r1 has more instances than r2, the framework declines its machines. They must be
-/// offered to it again once r2 has as many, in whatever order the master offers agents.
+/// While rack r1 has more instances than r2, the framework declines the machines of r1. Once r2 has
+/// caught up, they must be offered again, whatever the agent order is.
 #[test]
 fn groups_take_turns_until_all_tasks_run() {
     let cluster = lost_together(2, "lost");

@@ -59,8 +59,8 @@ fn paper(launch_mode: LaunchMode, seed: u64) -> Vec<usize> {
 fn dominant_resource_fairness_is_as_in_the_paper() {
     for seed in 1..=5 {
         assert_eq!(paper(LaunchMode::OneTask, seed), [3, 2]);
-        // A framework that launches as many tasks as fit on the only offer leaves only the rest to
-        // the other one.
+        // If a framework launches as many tasks as fit on the only offer, the other framework gets
+        // only the leftovers, and the shares are uneven.
         assert_eq!(paper(LaunchMode::AllThatFits, seed), [4, 1]);
     }
 }
@@ -349,8 +349,8 @@ fn weights_decide_who_gets_how_much_of_what_is_left() {
     }
 }
 
-/// Waiting tasks run on an added machine. If as many tasks wait again after the loss of another
-/// machine, the cluster did not survive.
+/// Tasks that were waiting start on an added machine. If they wait again after another machine is
+/// lost, the cluster counts as not surviving, although no more tasks wait than at the start.
 #[test]
 fn what_new_machines_gave_can_be_lost_again() {
     let machines = vec![racked("m0", "r1", 2), racked("m1", "r2", 2)];

@@ -19,7 +19,7 @@ use tepui_plan::PlanError;
 use tepui_plan::cluster::some_of;
 use tepui_plan::input::{Given, Platform};
 
-/// A MiB in thousandths of a byte.
+/// One MiB in the unit of parsed quantities, which is thousandths of a byte.
 const MIB: i64 = 1000 << 20;
 
 fn is_gpu(resource: &str) -> bool {
@@ -65,7 +65,8 @@ fn objects(document: &Document) -> Result<Vec<Object>, PlanError> {
             objects.push(object);
             continue;
         };
-        // The API's own lists name the kind only once.
+        // In lists that come directly from the API, only the list has a `kind`, and its items have
+        // none.
         for item in object.items.iter_mut().filter(|one| one.kind.is_empty()) {
             item.kind = match kind {
                 "" => item.kind_by_fields().to_owned(),
@@ -95,7 +96,8 @@ pub(crate) fn read(documents: &[Document], inventory: &mut Inventory) -> Result<
             if meta.name.is_empty() {
                 return Err(document.wrong(format!("an object of the kind '{kind}' has no name")));
             }
-            // Two outputs may overlap. In a table without namespaces, equal names can be distinct.
+            // Skip duplicates, because the outputs of two commands may overlap. Table rows are
+            // exempt: without a namespace column, equal names can be different objects.
             if !seen.insert(name) && !object.is_row {
                 continue;
             }
@@ -118,7 +120,8 @@ pub(crate) fn read(documents: &[Document], inventory: &mut Inventory) -> Result<
         return Err(documents[0].wrong(problem));
     }
     if nodes.machines.is_empty() {
-        // Static pods belong to their nodes. Otherwise each new node would run a control plane.
+        // The input has no nodes, so a new cluster is being sized. Drop static pods, which belong
+        // to specific nodes: otherwise each new node would run a control plane.
         pods.retain(|pod| !pods::is_static(pod));
     }
     pods::add(&pods, &volumes, &mut nodes, inventory).map_err(PlanError::Mismatch)?;
@@ -173,7 +176,8 @@ pub(crate) fn complete(given: &mut Given, pods: &BTreeSet<Arc<str>>) {
     }
     let mut counts = vec![0; snapshot.machines.len()];
     for running in &snapshot.running {
-        // Like other resources, the limit is at least what is in use.
+        // Raise the node's pod limit (stored as `ports`) to at least the number of pods on it, as
+        // is done for other resources.
         counts[running.machine] += 1;
         let limit = &mut snapshot.machines[running.machine].capacity.ports;
         *limit = counts[running.machine].max(*limit);

@@ -42,15 +42,17 @@ pub(super) fn attribute(label: &str) -> &str {
 #[derive(Debug, Default)]
 pub(super) struct Nodes {
     pub(super) machines: Vec<Machine>,
-    /// The taints behind each value of the attribute [`TAINTS`].
+    /// For each value of the attribute [`TAINTS`], the taints that it stands for.
     taints: BTreeMap<String, Vec<Taint>>,
     /// The name of each node by its label `kubernetes.io/hostname`, which may differ.
     names: BTreeMap<String, String>,
     /// The names of the resources that count as GPUs.
     pub(super) gpus: BTreeSet<String>,
-    /// Each constraint by its text, and whether it admits all machines. Compiling one is slow.
+    /// A cache of compiled constraints by their text, because compiling is slow. The flag says
+    /// whether the constraint admits all machines.
     compiled: BTreeMap<String, (Constraint, bool)>,
-    /// The attribute that marks the machines that match a selector with several terms.
+    /// For each node selector that no plain constraint can express, the name of a generated
+    /// attribute that is set on the matching machines.
     marks: BTreeMap<String, String>,
     domains: BTreeMap<String, usize>,
 }
@@ -154,12 +156,14 @@ impl Nodes {
         }
     }
 
-    /// The constraint that a label has one of these values, or with `is_in` false none of them.
+    /// Returns a constraint which requires that `label` has one of `values`. If `is_in` is false,
+    /// it requires that the label has none of them.
     pub(super) fn among(&self, label: &str, values: &[String], is_in: bool) -> String {
         let field = attribute(label);
         let values = self.renamed(label, values);
         match (&values[..], is_in) {
-            // `IS` would take 1.10 for 1.1.
+            // Use `IS` only for values that begin with a letter. It compares numbers numerically,
+            // so it would treat 1.10 and 1.1 as equal.
             ([one], true) if one.starts_with(char::is_alphabetic) => format!("{field}:IS:{one}"),
             (_, true) => format!("{field}:LIKE:{}", any_of(&values)),
             (_, false) => format!("{field}:UNLIKE:{}", any_of(&values)),
@@ -190,7 +194,8 @@ impl Nodes {
             }
             _ => {}
         }
-        // Constraints have no "or" and compare no numbers, so the matching machines get a mark.
+        // Constraints cannot express "or" or numeric comparisons. So set a generated attribute on
+        // the matching machines, and require that attribute.
         let key = format!("{terms:?}");
         if !self.marks.contains_key(&key) {
             let mark = format!("affinity-{}-of-{application}", self.marks.len() + 1);
@@ -237,8 +242,8 @@ impl Nodes {
         parts(term).next().is_some() && parts(term).all(accepts)
     }
 
-    /// How many values of `field` the machines have that these constraints admit. Cordoned nodes
-    /// count, as they do for the scheduler.
+    /// Counts the distinct values of `field` among the machines that the `eligible` constraints
+    /// admit. Cordoned nodes are included, as in the Kubernetes scheduler.
     pub(super) fn domains(&mut self, field: &str, eligible: &[&Constraint]) -> usize {
         let key = eligible
             .iter()

@@ -9,7 +9,8 @@ use std::fmt;
 pub(super) type Labels = BTreeMap<String, String>;
 pub(super) type Quantities = BTreeMap<String, Quantity>;
 
-/// Go prints an empty list or map as `null`, and so does jq for a missing field.
+/// Deserializes `null` as the default value. Go prints an empty list or map as `null`, and so does
+/// jq for a missing field.
 fn or_default<'de, D, T>(deserializer: D) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,
@@ -31,7 +32,8 @@ pub(super) struct Object {
     pub(super) spec: Spec,
     #[serde(deserialize_with = "or_default")]
     pub(super) status: Status,
-    /// The object is a line of a table, which shows none of its rules.
+    /// Whether the object was read from a row of a kubectl table. Tables do not show scheduling
+    /// rules.
     #[serde(skip)]
     pub(super) is_row: bool,
 }
@@ -124,7 +126,8 @@ pub(super) struct Status {
     pub(super) container_statuses: Vec<ContainerStatus>,
     #[serde(deserialize_with = "or_default")]
     pub(super) init_container_statuses: Vec<ContainerStatus>,
-    /// Before Kubernetes 1.33, this said what the condition `PodResizePending` says now.
+    /// The state of an in-place resize, before Kubernetes 1.33. Later versions use the condition
+    /// `PodResizePending` instead.
     #[serde(deserialize_with = "or_default")]
     pub(super) resize: String,
 }
@@ -188,7 +191,7 @@ pub(super) struct Claim {
     pub(super) claim_name: String,
 }
 
-/// A taint, or with an operator a toleration.
+/// A taint of a node, or a toleration of a pod. Only a toleration has an operator.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
 pub(super) struct Taint {
@@ -206,7 +209,8 @@ pub(super) struct Affinity {
     pub(super) pod_anti_affinity: Required<Vec<PodTerm>>,
 }
 
-/// The part of an affinity that the scheduler must obey. Preferences forbid nothing.
+/// The part of an affinity that the scheduler must obey. Preferred terms are not read, because they
+/// exclude no node.
 #[derive(Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
 pub(super) struct Required<T: Default> {
@@ -266,7 +270,8 @@ pub(super) struct TopologySpread {
 }
 
 impl Object {
-    /// The kind that the fields show, for output that names none; empty if they show none.
+    /// Infers the object's kind from the fields that are set, for output without `kind`. Empty if
+    /// the fields do not reveal it.
     pub(super) fn kind_by_fields(&self) -> &'static str {
         let status = &self.status;
         if status.allocatable.contains_key("cpu") || status.capacity.contains_key("cpu") {
@@ -347,7 +352,8 @@ impl Quantity {
         let binary = binary.map(|(unit, power)| (unit, 1000.0 * 1024_f64.powi(power)));
         let factor = decimal.chain(binary).find(|(known, _)| **known == unit);
         match (number.parse::<f64>(), factor) {
-            // 0.07 * 1000 is slightly more than 70 in binary.
+            // In floating point, 0.07 * 1000 is slightly more than 70, and must not be rounded up
+            // to 71.
             (Ok(number @ 0.0..), Some((_, factor))) => {
                 Ok(Quantity((number * factor - 1e-7).ceil() as i64))
             }

@@ -1,8 +1,9 @@
-//! Converts pods to tasks, and the rules of their owners to constraints.
+//! Converts pods to tasks, and the scheduling rules of their owners to constraints.
 //!
-//! Constraints belong to an application, and count only its own instances. So an owner has the
-//! rules of its newest pod, and rules between owners are counted as not modelled. Pods that
-//! volumes keep in different places become separate applications, such as `shop/db@zone-a`.
+//! The planner's constraints belong to an application, and count only that application's instances.
+//! So each owner (such as a Deployment) gets the rules of its newest pod, and rules between
+//! different owners are reported as not modelled. If volumes tie an owner's pods to different zones
+//! or nodes, they become separate applications, such as `shop/db@zone-a`.
 
 use super::nodes::{Nodes, attribute};
 use super::objects::{Object, Selector, Spec};
@@ -15,7 +16,7 @@ use tepui_core::words::counted;
 use tepui_plan::cluster::{Constraint, Task, some_of};
 use tepui_plan::input::Platform;
 
-/// Priorities from here on are those of Kubernetes' own pods.
+/// Priorities of at least this value are reserved for Kubernetes' system pods.
 const SYSTEM_PRIORITY: i64 = 2_000_000_000;
 
 /// The pods of one controller, or a pod without one.
@@ -114,7 +115,7 @@ struct Translator<'a> {
     places: BTreeMap<String, usize>,
     /// Each persistent volume, by the namespace and name of its claim.
     volumes: BTreeMap<(&'a str, &'a str), &'a Object>,
-    /// How many owners use each port of the hosts.
+    /// For each host port, how many owners use it.
     host_ports: BTreeMap<u16, usize>,
     /// The owners of pods with a claim whose volume is not in the input.
     assumed: BTreeSet<&'a str>,
@@ -207,7 +208,9 @@ impl<'a> Translator<'a> {
             let (place, reach, is_local) = self.reach(owner, pod);
             if !parts.contains_key(&place) {
                 let mut all = common.clone();
-                // A part of an owner cannot count the pods of the other parts.
+                // If volumes split the owner into several applications (`place` is not empty), a
+                // spread constraint cannot be applied, because it would count only the pods of one
+                // of them.
                 match place.is_empty() {
                     true => all.extend_from_slice(&spread),
                     false if spread.iter().all(|one| &*one.field == "zone") => {}
@@ -215,7 +218,8 @@ impl<'a> Translator<'a> {
                 }
                 all.extend(self.compile(reach)?);
                 let name: Arc<str> = Arc::from(format!("{}{place}", owner.name));
-                // Without an entry, an application would get the constraints of new pods.
+                // On a cluster with taints, insert even an empty list. An application without an
+                // entry would get the default constraints for new pods, which tolerate no taint.
                 if !all.is_empty() || self.nodes.untolerated(&[]).is_some() {
                     let known = &mut self.inventory.given.snapshot.constraints;
                     known.insert(Arc::clone(&name), all);
@@ -234,8 +238,9 @@ impl<'a> Translator<'a> {
         Ok(())
     }
 
-    /// Keeps the nodes of the control plane on. A daemon's pod does that where there is one. k3s
-    /// runs its control plane outside of pods, so there a task without requests stands for it.
+    /// Ensures that control plane nodes are never proposed for switching off. If a daemon's pod
+    /// runs on such a node, that pod keeps it on. k3s runs its control plane outside of pods, so
+    /// such nodes get a placeholder task without requests.
     fn keep_control_plane(&mut self) -> Result<(), String> {
         let daemons = self.owners.iter().filter(|one| one.is_daemon());
         let pods = daemons.flat_map(|one| &one.pods);
@@ -312,8 +317,9 @@ impl<'a> Translator<'a> {
         if !owner.is_daemon() {
             all.extend(self.nodes.selecting(terms, &owner.name));
         } else if owner.pods.len() * 2 <= self.places.len() && all.is_empty() {
-            // The controller replaces a daemon's affinity by the name of the pod's node. A daemon
-            // on few nodes is assumed not to start on new ones.
+            // The DaemonSet controller replaces each pod's affinity with the name of its node, so
+            // the original affinity is unknown. If the daemon runs on at most half of the nodes,
+            // assume that it is restricted to these nodes.
             let hosts = Vec::from_iter(hosts());
             if !hosts.contains(&String::new()) {
                 all.push(self.nodes.among("metadata.name", &hosts, true));
@@ -379,8 +385,9 @@ impl<'a> Translator<'a> {
         Ok(all)
     }
 
-    /// The constraints for topology spread. `GROUP_BY` with the number of eligible domains takes
-    /// the fewest pods of a domain to be 0 until all domains have one, as the scheduler does.
+    /// Translates topology spread constraints to `GROUP_BY` with the number of eligible domains.
+    /// That matches the Kubernetes scheduler: the smallest domain counts as having 0 pods until
+    /// every eligible domain has one.
     fn spread(
         &mut self,
         owner: &Owner<'_>,
@@ -405,7 +412,8 @@ impl<'a> Translator<'a> {
             let field = attribute(&spread.topology_key);
             let skew = spread.max_skew.max(1);
             let domains = self.nodes.domains(field, &eligible).max(spread.min_domains);
-            // Only nodes with the label are eligible, also for pods that do not count themselves.
+            // The pod may run only on nodes that have the topology label, even if the spread's
+            // selector does not match the pod itself.
             texts.push(format!("{field}:LIKE:.*"));
             texts.extend(itself.then(|| format!("{field}:GROUP_BY:{domains}:{skew}")));
             if itself && spread.node_taints_policy == "Honor" {
@@ -415,8 +423,8 @@ impl<'a> Translator<'a> {
         self.compile(texts)
     }
 
-    /// Where a pod's volumes are: a suffix for the name of its application, the constraints, and
-    /// whether a volume is on the node itself.
+    /// Determines where a pod's volumes allow it to run. Returns a suffix for the name of its
+    /// application, the constraints, and whether a volume is local to the node.
     fn reach(&mut self, owner: &'a Owner<'a>, pod: &'a Object) -> (String, Vec<String>, bool) {
         let mut all = BTreeSet::new();
         let mut is_local = false;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use tepui_core::placement::{Shape, WHOLE_GPU_MILLI};
 use tepui_plan::input::texts::AMOUNT_MAX;
 
-/// Thousandths by the name of the resource.
+/// Requested amounts in thousandths, by resource name.
 pub(super) type Requests<'a> = BTreeMap<&'a str, i64>;
 
 /// The effective requests of a pod: the most that it needs at any time, plus its overhead.
@@ -69,7 +69,8 @@ fn held<'a>(container: &'a Container, all: &'a [ContainerStatus], pod: &Status) 
     requests
 }
 
-/// A limit without a request is the request, too.
+/// The requests of one container. For a resource that has a limit but no request, the limit counts
+/// as the request.
 fn of_container(resources: &Requirements) -> impl Iterator<Item = (&str, i64)> {
     let limits = resources
         .limits

@@ -4,7 +4,7 @@ use super::objects::{Container, Object, Quantities, Quantity, Reference};
 use crate::Document;
 use tepui_plan::PlanError;
 
-/// What to run instead, if an output has no resources.
+/// Advice on which kubectl commands to run, for errors about output that lacks resources.
 pub(super) const COMMANDS: &str = "save `kubectl get nodes -o json` for --nodes, and `kubectl get \
                                    pods -A -o json` for --tasks";
 
@@ -141,7 +141,7 @@ fn row(columns: &[Column], line: &str, is_pod: bool) -> Result<Object, String> {
             Column::Owner => owner.name = text,
             Column::Unschedulable => object.spec.unschedulable = cell == "true",
             Column::Label(label) => drop(object.metadata.labels.insert((*label).to_owned(), text)),
-            // A pod has one amount for each container.
+            // For a pod, this cell lists one amount for each container.
             Column::Amount(resource) => {
                 let sum = amounts.entry((*resource).to_owned()).or_default();
                 for part in cell.split(',') {

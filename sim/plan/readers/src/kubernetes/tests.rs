@@ -40,7 +40,7 @@ fn cluster(pods: &[Value]) -> Given {
     read_text(&json!({ "apiVersion": "v1", "kind": "List", "items": items }).to_string()).unwrap()
 }
 
-/// The nodes that take a second pod like one with this spec on `a1`.
+/// Puts a pod with this spec on `a1`, and returns the nodes that would accept a second such pod.
 fn allowed(mut spec: Value) -> String {
     spec["nodeName"] = json!("a1");
     let given = cluster(&[pod("ReplicaSet", "web", &spec)]);

@@ -33,7 +33,8 @@ pub(crate) fn recognises(document: &Document) -> bool {
 struct Answers {
     nodes: BTreeMap<String, Object>,
     allocations: BTreeMap<String, Object>,
-    /// By [`job_name`]. The flag is set unless the job is only the copy in an allocation.
+    /// The jobs, by [`job_name`]. The flag is true if the input lists the job itself, and false if
+    /// it is known only from the copy inside an allocation.
     jobs: BTreeMap<String, (Object, bool)>,
 }
 
@@ -41,7 +42,8 @@ struct Answers {
 #[derive(Default)]
 struct Application<'a> {
     definition: Option<(&'a Object, &'a Group)>,
-    /// Whether instances without an allocation wait for one.
+    /// Whether the group's instances without an allocation count as waiting. That requires that the
+    /// input lists the job itself, and that the job is neither a template nor finished.
     is_submitted: bool,
     allocations: Vec<&'a Object>,
 }
@@ -82,7 +84,8 @@ fn or_default(name: &str) -> &str {
     if name.is_empty() { "default" } else { name }
 }
 
-/// The attribute for a key of a node's `meta`; `None` if it needs its prefix to be unambiguous.
+/// The attribute name for a key of a node's `meta`: the key itself. `None` if the bare key could be
+/// confused with another attribute, so that it must keep its `meta.` prefix.
 fn meta_name(key: &str) -> Option<&str> {
     let is_taken = ["datacenter", "class", "pool", "hostname", "host"].contains(&key);
     (!is_taken && !key.contains('.')).then_some(key)
@@ -95,8 +98,9 @@ fn job_name(namespace: &str, id: &str) -> String {
     }
 }
 
-/// Whether an allocation keeps its resources. One that is being stopped has a successor already,
-/// and one on a disconnected node may have.
+/// Whether an allocation still needs capacity. An allocation that is being stopped does not,
+/// because it has already been replaced. An allocation on a disconnected node counts only until it
+/// has a replacement.
 fn is_live(allocation: &Object) -> bool {
     let status = allocation.client_status.as_deref();
     !matches!(status, Some("complete" | "failed" | "lost"))
@@ -166,7 +170,8 @@ struct Reader<'a> {
     has_details: bool,
     /// The name of each node's machine, by the node's id.
     names: BTreeMap<&'a str, String>,
-    /// Each constraint that was met so far; `None` if it changes nothing.
+    /// A cache of compiled constraints by their text. `None` for a constraint that all machines
+    /// satisfy.
     compiled: BTreeMap<String, Option<Constraint>>,
 }
 
@@ -178,7 +183,8 @@ impl<'a> Reader<'a> {
             .filter(|cpu| *cpu.cores > 0);
         let mhz: i64 = cpus.clone().filter_map(|cpu| cpu.mhz).map(i64::from).sum();
         let cores: i64 = cpus.map(|cpu| i64::from(*cpu.cores)).sum();
-        // A host that joins again with a new id keeps its name.
+        // Node names can repeat, because a host that rejoins with a new ID keeps its name. Repeated
+        // names get a part of the ID appended.
         let mut uses: BTreeMap<&str, usize> = BTreeMap::new();
         nodes().for_each(|node| *uses.entry(&node.name).or_default() += 1);
         let name = |node: &Object| match uses[node.name.as_str()] {
@@ -267,7 +273,8 @@ impl<'a> Reader<'a> {
                 .models
                 .bits(&needs.model)
                 .map_err(|error| error.to_string())?;
-            // The job may have changed its model since this allocation began.
+            // Require the job's GPU model only if the allocation's node has it: the job may have
+            // switched to another model since this allocation started.
             let has_it = |one: &Machine| Some(&one.name) == host && one.capacity.model == wanted;
             if shape.gpus > 0 && machines.iter().any(has_it) {
                 shape.models = wanted;
@@ -331,7 +338,7 @@ impl<'a> Reader<'a> {
                 let open: Vec<&Machine> = machines.filter(|one| !one.closed).collect();
                 allowed(constraints, &open)
             }
-            // Nomad has chosen their nodes already.
+            // No instances of system jobs are waiting: Nomad has already chosen the nodes for them.
             "system" | "sysbatch" => 0,
             "batch" => count.saturating_sub(group.allocations.iter().filter(is_done).count()),
             _ => count,
@@ -349,7 +356,9 @@ impl<'a> Reader<'a> {
         for text in &needs.constraints {
             let field = text.split(':').next().unwrap_or_default();
             let is_known = |one: &Machine| one.value(field).is_some();
-            // Machines of another input have no drivers and pools, and count as suitable.
+            // The machines come from another input than Nomad, and none has this attribute, as is
+            // usual for drivers and pools. Skip the constraint, so that all machines count as
+            // suitable.
             if self.names.is_empty() && !machines.iter().any(is_known) {
                 if !field.starts_with("driver.") {
                     needs.unmodelled.insert(format!("constraints on {field}"));
@@ -383,7 +392,9 @@ impl<'a> Reader<'a> {
             .flatten()
             .map(|constraint| &*constraint.field)
             .collect();
-        // A node has dozens of fingerprints, and some make each node a kind of its own.
+        // Drop the fingerprint attributes (names with a dot) that no constraint uses. A node has
+        // dozens, and some are unique, so that no two nodes would count as the same kind of
+        // machine.
         let first = given.snapshot.machines.len() - answers.nodes.len();
         for machine in &mut given.snapshot.machines[first..] {
             let attributes = &mut machine.attributes;

@@ -8,7 +8,7 @@ use tepui_core::placement::{Amounts, Dimension};
 /// Nomad's defaults for a task's MHz, and for MiB of memory and of ephemeral disk.
 const DEFAULTS: (u32, u32, u32) = (100, 300, 300);
 
-/// The MHz and MiB of a proxy of Consul's service mesh, unless its job has others.
+/// The default MHz and MiB of a sidecar proxy of Consul's service mesh. A job can override them.
 const PROXY: (u32, u32) = (250, 128);
 
 /// The needs of one instance.
@@ -19,7 +19,7 @@ pub(super) struct Needs {
     phases: [Amounts; 3],
     /// The model of its GPUs; empty for any.
     pub(super) model: String,
-    /// Constraints in the planner's words.
+    /// The constraints, in the planner's syntax.
     pub(super) constraints: BTreeSet<String>,
     pub(super) unmodelled: BTreeSet<String>,
     pub(super) is_pinned: bool,
@@ -81,7 +81,8 @@ impl Needs {
         needs.with_shared(disk, &group.networks)
     }
 
-    /// Adds the proxies that Nomad adds as tasks when a job is submitted, unless it has done so.
+    /// Adds the sidecar proxies that Nomad turns into tasks when a job is submitted. Proxies that
+    /// are already among the tasks are not added again.
     fn add_proxies(&mut self, group: &Group) {
         let mut kinds = group.tasks.iter().map(|task| task.kind.as_str());
         if kinds.any(|kind| !kind.is_empty() && !kind.starts_with("connect-native")) {
@@ -102,7 +103,8 @@ impl Needs {
     }
 
     fn add_task(&mut self, mut amounts: Amounts, (mhz, cores): (i64, usize), when: &Lifecycle) {
-        // Reserved cores are not passed on to the tasks of the next phase.
+        // Reserved cores count for the whole lifetime of the allocation, because the tasks of a
+        // later phase cannot reuse them.
         match cores {
             0 => amounts[Dimension::Cpu] = mhz,
             _ => self.amounts[Dimension::Cpu] += mhz,
@@ -127,7 +129,7 @@ impl Needs {
     fn add_ports(&mut self, networks: &[Network]) {
         for network in networks {
             self.amounts[Dimension::Ports] += network.dynamic_ports.len() as i64;
-            // Two instances cannot bind one port.
+            // Two instances on the same host cannot bind the same static port.
             if !network.reserved_ports.is_empty() {
                 self.constraints.insert(super::ONE_PER_NODE.to_owned());
                 self.name_if(true, "conflicts of static ports between task groups");
@@ -135,7 +137,8 @@ impl Needs {
         }
     }
 
-    /// Adds the largest phase, and what all tasks share.
+    /// Adds the resources of the most demanding phase, and the disk and ports that all tasks of the
+    /// group share.
     fn with_shared(mut self, disk: u32, networks: &[Network]) -> Needs {
         for resource in Dimension::ALL {
             let phases = self.phases.iter().map(|phase| phase[resource]);
@@ -181,7 +184,7 @@ impl Needs {
     }
 }
 
-/// A constraint in the planner's words; `None` if it has no such form.
+/// Translates a Nomad constraint to the planner's syntax. `None` if it cannot be expressed.
 fn translated(rule: &Rule) -> Option<Vec<String>> {
     let value = rule.r_target.as_str();
     if rule.operand == "distinct_hosts" {

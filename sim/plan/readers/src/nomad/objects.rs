@@ -101,7 +101,7 @@ pub(super) struct Reserved {
     pub(super) disk: Sizes,
 }
 
-/// Any of Nomad's objects with amounts. Its MB are MiB.
+/// The fields of any Nomad object that has resource amounts. What Nomad calls MB are MiB.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct Sizes {
@@ -125,7 +125,7 @@ pub(super) struct Sizes {
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct Device {
     pub(super) r#type: String,
-    /// The model; in a job `type`, `vendor/type` or `vendor/type/model`.
+    /// The device model. In a job, it has the form `type`, `vendor/type` or `vendor/type/model`.
     pub(super) name: String,
     pub(super) instances: List<Health>,
     #[serde(rename = "DeviceIDs")]

@@ -1,9 +1,9 @@
-//! Slurm separates cells by bars and quotes nothing, although users may write any character into
-//! the name of a job. This converts such a table to one with the quoting of CSV.
+//! Converts Slurm's tables with `|` separators to tables with CSV quoting. Slurm quotes nothing,
+//! although a job's name may contain any character, including `|`.
 
 use super::jobs::is_state;
 
-/// The columns that may contain a bar, the most likely first.
+/// The free-text columns, which may contain `|`, the most likely first.
 const FREE_TEXTS: [&str; 9] = [
     "JobName",
     "NAME",
@@ -39,8 +39,8 @@ pub(super) fn quoted(text: &str, is_header: impl Fn(&[&str]) -> bool) -> Option<
     header.map(|_| table)
 }
 
-/// The cells of a line. Surplus bars belong to a free text: the first with which the other cells
-/// make sense.
+/// Splits a line into cells. If it has more `|` than the header, the extra ones must be inside a
+/// free-text column. The first such column is chosen for which the other cells are plausible.
 fn split<'a>(line: &'a str, names: &[&str]) -> Vec<&'a str> {
     let columns = FREE_TEXTS
         .iter()
@@ -59,7 +59,8 @@ fn split<'a>(line: &'a str, names: &[&str]) -> Vec<&'a str> {
     }
 }
 
-/// The cells of a line if only the column `free` contains bars.
+/// Splits a line into cells, assuming that all extra `|` characters are inside the column with the
+/// index `free`.
 fn around<'a>(line: &'a str, free: usize, names: &[&str]) -> Vec<&'a str> {
     let mut cells: Vec<&str> = line.splitn(free + 1, '|').collect();
     let rest = cells.pop().unwrap_or_default();

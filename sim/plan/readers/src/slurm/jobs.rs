@@ -11,12 +11,13 @@ pub(super) const COMMAND: &str = "`SLURM_BITSTR_LEN=0 sacct -aXP -o \
 const STATE: &str = "State STATE ST";
 const HOSTS: &str = "NodeList NODELIST NODELIST(REASON)";
 
-/// States in which a job holds its nodes, waits, and has ended.
+/// The job states, in three groups: the job holds its nodes, the job waits, and the job has ended.
 const HOLDING: &str = "RUNNING R COMPLETING CG CONFIGURING CF SUSPENDED S STOPPED ST SIGNALING SI \
     STAGE_OUT SO";
 const WAITING: &str = "PENDING PD REQUEUE_HOLD RH REQUEUE_FED RF RESV_DEL_HOLD RD SPECIAL_EXIT SE \
     EXPEDITING";
-/// `sacct` lists a job that was requeued or resized again, with its new state.
+/// `REQUEUED` and `RESIZING` count as ended, because `sacct` lists such a job a second time, with
+/// its new state.
 const ENDED: &str = "COMPLETED CD CANCELLED CA FAILED F TIMEOUT TO NODE_FAIL NF PREEMPTED PR \
     BOOT_FAIL BF DEADLINE DL OUT_OF_MEMORY OOM REVOKED RV REQUEUED RQ RESIZING RS";
 
@@ -40,7 +41,7 @@ pub(super) struct Job {
     pub(super) nodes: usize,
     /// The number of identical jobs in a pending array.
     pub(super) copies: usize,
-    /// The sum over its nodes.
+    /// The job's resources, summed over all its nodes.
     pub(super) amounts: Amounts,
     pub(super) model: Option<String>,
     pub(super) unmodelled: Vec<String>,
@@ -70,7 +71,7 @@ pub(super) fn is_state(cell: &str) -> bool {
     all.iter().any(|states| is_in(state_of(cell), states))
 }
 
-/// The indexes of an array that waits, without their brackets.
+/// The index ranges of a pending job array, without the brackets.
 fn array<'a>(record: &'a Record<'_>, id: &'a str) -> Result<Option<&'a str>, String> {
     let Some((_, rest)) = id.split_once("_[") else {
         return Ok(record.get("ARRAY_TASK_ID"));
@@ -88,12 +89,14 @@ pub(super) fn job(record: &Record<'_>) -> Result<Option<Job>, String> {
     if is_step(id) {
         return Ok(None);
     }
-    // Without a state, all jobs arrive. A history is replayed that way.
+    // If the table has no state column, all jobs count as pending. This allows replaying a job
+    // history.
     let state = state_of(record.get(STATE).unwrap_or("PENDING"));
     if is_in(state, ENDED) {
         return Ok(None);
     }
-    // Slurm adds states now and then. Any other word is a sign of cells that have shifted.
+    // Accept an unknown state in capitals, because Slurm adds states from time to time. Any other
+    // word suggests that the cells are misaligned.
     let is_new = !is_state(state);
     let is_capital = |letter: char| letter.is_ascii_uppercase() || "_+".contains(letter);
     if is_new && !state.chars().all(is_capital) {
@@ -155,7 +158,7 @@ impl Job {
         }
         let generic = gres(all)?;
         let nodes = tres(all, "node").or(record.get("NNodes NODES"));
-        // Of a range such as `2-4`, the least is needed.
+        // For a range such as `2-4`, use the minimum.
         let nodes = nodes.and_then(|nodes| nodes.split('-').next()).map(count);
         let nodes = match self.hosts.len() {
             0 => nodes.transpose()?.unwrap_or(1).max(1),
@@ -169,7 +172,8 @@ impl Job {
         let asked = record.get("ReqMem").map(|text| text.trim_end_matches('?'));
         let memory = match (tres(all, "mem"), asked, record.get("MIN_MEMORY")) {
             (Some(total), ..) => mib(total)?,
-            // Before Slurm 21.08, a suffix tells whether it is for each cpu or each node.
+            // Before Slurm 21.08, a suffix says whether the requested memory is per cpu (`c`) or
+            // per node (`n`).
             (_, Some(asked), _) => match (asked.strip_suffix('c'), asked.strip_suffix('n')) {
                 (Some(each), _) => mib(each)?.saturating_mul(cpus),
                 (_, Some(each)) => mib(each)?.saturating_mul(nodes),
@@ -184,7 +188,8 @@ impl Job {
             _ if !all.is_empty() => 0,
             _ => return Err("it does not have the memory of each job".to_owned()),
         };
-        // TRES have GPUs only where the cluster accounts for them.
+        // The TRES column lists GPUs only if the cluster's accounting tracks them, so check the
+        // GRES columns too.
         let of = |names| gres(record.get(names).unwrap_or_default());
         let each = of("TRES_PER_NODE")?;
         let whole = of("TRES_PER_JOB AllocGRES ReqGRES")?;

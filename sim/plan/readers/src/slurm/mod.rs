@@ -67,7 +67,8 @@ pub(crate) fn read(documents: &[Document], inventory: &mut Inventory) -> Result<
         partitions: BTreeMap::new(),
         inventory,
     };
-    // Jobs on one node come first: they show what is left for those that must be divided.
+    // Single-node jobs are sorted first. Their usage per node is exact, which shows how much is
+    // left on each node for dividing up the multi-node jobs.
     for job in jobs.values() {
         let added = reader.add_job(job);
         added.map_err(|why| wrong(&format!("job {}", job.id), why))?;
@@ -115,7 +116,7 @@ struct Reader<'a> {
     nodes: &'a BTreeMap<String, Node>,
     /// What the jobs so far take of each host.
     used: BTreeMap<&'a str, Amounts>,
-    /// The constraint for each list of partitions; `None` if it changes nothing.
+    /// A cache of the constraint for each list of partitions. `None` if all machines satisfy it.
     partitions: BTreeMap<&'a str, Option<Constraint>>,
     inventory: &'a mut Inventory,
 }
@@ -134,7 +135,8 @@ impl<'a> Reader<'a> {
                 let constraint = matters(&constraint, machines).then_some(constraint);
                 self.partitions.insert(names, constraint);
             }
-            // An aligned table cuts off long names.
+            // Partitions cannot be modelled if no machine lists any, or if the names are
+            // incomplete: an aligned table truncates long names, and marks that with `+`.
             let is_listed = machines.iter().any(|one| one.value("partition").is_some());
             if !is_listed || names.ends_with('+') {
                 unmodelled.push("partitions");
@@ -156,7 +158,8 @@ impl<'a> Reader<'a> {
                 _ => format!("-{number}"),
             };
             let name = format!("{}-{}{}", job.name, job.id, suffix(job.copies, copy));
-            // Only the parts of one job must be on different nodes.
+            // The tasks of one multi-node job must run on different nodes. That rule must not
+            // extend to the tasks of other jobs.
             let application: Arc<str> =
                 Arc::from(if job.nodes > 1 { &*name } else { &*application });
             for (part, share) in shares.iter().enumerate() {
@@ -207,7 +210,9 @@ impl<'a> Reader<'a> {
                 .collect();
             rooms.sort_unstable();
             let mut left = job.amounts[resource] / unit;
-            // Nodes may be shared, or listed at another moment. Then their figures do not help.
+            // The nodes' remaining amounts may add up to less than the job uses, if nodes are
+            // oversubscribed or were listed at another time. In that case, ignore them and divide
+            // evenly.
             let sum = rooms
                 .iter()
                 .map(|(room, _)| *room)
@@ -223,7 +228,8 @@ impl<'a> Reader<'a> {
         shares
     }
 
-    /// Adds what is allocated beyond the listed jobs, as one task on each node.
+    /// Adds one placeholder task to each node that has more allocated than the listed jobs account
+    /// for.
     fn add_unnamed(self) -> Result<(), String> {
         let mut named = Vec::new();
         let mut guessed = Vec::new();
@@ -231,7 +237,8 @@ impl<'a> Reader<'a> {
             let used = self.used.get(name.as_str());
             let mut rest = Amounts::default();
             let cpus = node.has[Dimension::Cpu].max(1);
-            // Without figures, a node counts as full, and memory and GPUs go with the cpus.
+            // If the output does not say how many cpus are allocated, assume all of them. Unknown
+            // amounts of memory and GPUs are estimated in proportion to the allocated cpus.
             let busy = node.allocated.get(&Dimension::Cpu).copied().unwrap_or(cpus);
             let mut is_guess = false;
             for (resource, unit) in UNITS {
@@ -245,7 +252,8 @@ impl<'a> Reader<'a> {
                     (Some(all), used) => (all - used.map_or(0, |used| used[resource])).max(0),
                 };
             }
-            // Slurm rounds the memory of a job to two decimals of its unit.
+            // Ignore a remainder that is only memory, and at most 1 % of the node's. It comes from
+            // Slurm rounding each job's memory to two decimals.
             if rest[Dimension::Cpu] + rest[Dimension::Gpu] == 0
                 && rest[Dimension::Memory] * 100 <= node.has[Dimension::Memory]
             {

@@ -19,7 +19,8 @@ pub(super) const STATE: &str = "STATECOMPLETE STATE";
 #[derive(Clone, Default)]
 pub(super) struct Node {
     pub(super) has: Amounts,
-    /// What is allocated, of the resources for which the output has that.
+    /// The allocated amount of each resource. Resources for which the output has no such figure are
+    /// absent.
     pub(super) allocated: BTreeMap<Dimension, i64>,
     /// Whether its state shows that jobs run on it.
     pub(super) is_busy: bool,

@@ -11,18 +11,20 @@ const SINFO: &str = "ACTIVE_FEATURES ALLOCMEM ALLOCNODES AVAIL_FEATURES CLUSTER 
     PORT PREEMPT_MODE PRIO_JOB_FACTOR PRIO_TIER REASON RESERVATION ROOT S:C:T SOCKETS \
     STATECOMPLETE THREADS TIMELIMIT TIMESTAMP TMP_DISK USER VERSION WEIGHT";
 
-/// Beside a job's id, one of these marks a table of `sacct` or `squeue`.
+/// A table counts as output of `sacct` or `squeue` if it has a job ID column and one of these
+/// columns.
 const OF_JOBS: &str = "AllocTRES ReqTRES AllocCPUS ReqCPUS NCPUS ReqMem NNodes ExitCode \
     TRES_ALLOC MIN_MEMORY NODELIST NODELIST(REASON)";
 
-/// The names of a job's id.
+/// The possible names of the job ID column.
 pub(super) const JOB_ID: &str = "JobID JOBID JobIDRaw";
 
 /// A node, a group of nodes or a job: the name of each column, and its cell.
 pub(super) struct Record<'a>(Vec<(&'a str, &'a str)>);
 
 impl Record<'_> {
-    /// The value of the first of the names, separated by spaces, that has one.
+    /// Returns the first cell that has a value among the columns in `names`, a space-separated
+    /// list. Placeholders such as `N/A` count as no value.
     pub(super) fn get(&self, names: &str) -> Option<&str> {
         let mut values = names.split(' ').filter_map(|name| self.raw(name));
         values.find(|value| !["", "(null)", "N/A", "n/a", "None assigned"].contains(value))
@@ -38,7 +40,7 @@ impl Record<'_> {
     }
 }
 
-/// The number of columns if this is a header of Slurm's, or else 0.
+/// Returns the number of columns if `names` is the header of a Slurm table, and 0 otherwise.
 fn score(names: &[&str]) -> usize {
     let has_any = |wanted: &str| wanted.split(' ').any(|name| names.contains(&name));
     // A name is cut off at the width of its column.
@@ -60,7 +62,8 @@ pub(crate) fn recognises(document: &Document) -> bool {
     is_other_form(document) || !document.is_json() && Grid::score(document.head(), &score) > 0
 }
 
-/// Calls `each` with all records of a document. Its errors get the line.
+/// Calls `each` for every record of a document. The line number is added to any error that it
+/// returns.
 pub(super) fn for_each(
     document: &Document,
     mut each: impl FnMut(&Record<'_>) -> Result<(), String>,

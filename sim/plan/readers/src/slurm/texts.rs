@@ -64,7 +64,8 @@ pub(super) fn hosts(text: &str) -> Result<Vec<String>, String> {
 /// Ends a list of indexes that Slurm has cut off.
 pub(super) const CUT: &str = "...";
 
-/// The number of jobs in an array such as `1-15:2,20%4`; of one that is cut off, the least number.
+/// The number of jobs in an array such as `1-15:2,20%4`. If Slurm has truncated the list, this is a
+/// lower bound.
 pub(super) fn array_size(text: &str) -> Result<usize, String> {
     if let Some((listed, _)) = text.split_once(CUT) {
         // The last range is incomplete, but it has at least one job.
@@ -132,7 +133,8 @@ pub(super) fn gres(text: &str) -> Result<Gres, String> {
         let part = own.unwrap_or(part).replace(":(null)", "");
         let part = part.split('(').next().unwrap_or_default();
         let mut words: Vec<&str> = part.split([':', '=']).collect();
-        // A type may begin with a digit, as `2080ti` does. Without a count, there is one.
+        // The last word is the count only if it is entirely a number, since a type such as `2080ti`
+        // may begin with a digit. The default count is 1.
         let number = words[1..].last().and_then(|last| last.parse::<u32>().ok());
         words.truncate(words.len() - usize::from(number.is_some()));
         let number = i64::from(number.unwrap_or(1));
@@ -147,7 +149,7 @@ pub(super) fn gres(text: &str) -> Result<Gres, String> {
             _ => gres.others.push(words[0].to_owned()),
         }
     }
-    // TRES list a GPU both with and without its type.
+    // TRES list each GPU twice, with and without its type, so the two counts must not be added.
     gres.gpus = if is_tres {
         untyped.max(typed)
     } else {

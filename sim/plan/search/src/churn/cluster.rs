@@ -19,7 +19,8 @@ use tepui_core::time::Time;
 /// the default of Mesos.
 const REFUSE: Duration = Duration::from_secs(5);
 
-/// The steps of a budget that an offer takes, and that a filter on it takes in addition.
+/// The budget steps that are charged for an offer, and the additional steps for a filter on that
+/// offer.
 const OFFER_STEPS: u64 = 50;
 const FILTER_STEPS: u64 = 70;
 
@@ -47,13 +48,14 @@ pub(super) struct Cluster<'a> {
     /// The running tasks, by the second in which they end.
     ends: BTreeMap<u64, Vec<Running>>,
     cycle: Vec<Allocation>,
-    /// The steps of the current cycle.
+    /// The budget steps that the current allocation cycle has used.
     steps: u64,
 }
 
 /// Converts amounts to the resources that agents offer and tasks request.
 fn resources(cpu_milli: i64, memory_mib: i64, gpus: i64) -> Result<Resources, PlanError> {
-    // One of the scalar `gpus` is a whole GPU here, not a thousandth.
+    // `gpu_milli` becomes the scalar `gpus` unchanged. This simulation uses only whole GPUs, so it
+    // passes their count, and not thousandths.
     let amounts = Amounts {
         cpu_milli,
         memory_mib,
@@ -186,7 +188,8 @@ impl<'a> Cluster<'a> {
         wanted
     }
 
-    /// Whether a task fits on an offer of this machine, which has all that is idle there.
+    /// Whether a task fits on an offer of this machine. An offer contains all idle resources of its
+    /// machine.
     fn fits(&self, shape: usize, machine: usize) -> bool {
         let shape = &self.shapes[shape];
         let idle = &self.idle[machine];

@@ -1,14 +1,14 @@
 //! Simulates tasks that start and end on a cluster with the core's own allocator, to compare the
-//! orders in which it can serve agents.
+//! orders in which it can offer agents.
 //!
 //! There is no network and no master. The allocator runs one cycle each second, and frameworks
-//! answer within the cycle. Like `frameworks::batch`, they go through their offers in the received
-//! order, and launch the oldest tasks that fit. So runs differ only by the effect of the order of
-//! agents.
+//! answer within the cycle. Like `frameworks::batch`, they go through their offers in the order
+//! received, and launch the oldest tasks that fit. So runs differ only by the effect of the agent
+//! order.
 //!
 //! Agents offer whole GPUs only, so a task that requests a part of a GPU gets a whole one. Tasks
-//! are drawn at random from the list. The rate of arrivals is chosen so that their GPUs would be a
-//! given load of the cluster if all tasks fitted.
+//! are drawn at random from the workload. The arrival rate is chosen so that, if all tasks fitted,
+//! they would use a given percentage of the cluster's GPUs (the load).
 
 mod cluster;
 mod load;
@@ -34,7 +34,8 @@ const CHECK_EVERY: u64 = 120;
 /// The number of points of a run that are kept for the curves.
 const POINTS: u64 = 60;
 
-/// Runs advance by this many seconds at a time, so that a budget ends them at the same second.
+/// All runs advance by this many simulated seconds per round. The budget is checked between rounds,
+/// so that it stops all runs at the same simulated time.
 const ROUND_S: u64 = 30;
 /// How many runs are in memory together.
 const TOGETHER_MAX: usize = 32;
@@ -42,11 +43,12 @@ const TOGETHER_MAX: usize = 32;
 /// The options and the outcome of a run.
 pub type Run = (Options, Outcome);
 
-/// Runs all options in parallel. Outcomes are in the order of the options. When the budget ends,
-/// runs stop early, but only after their warm-up and some seconds that count.
+/// Simulates one run for each entry of `options`, in parallel, and returns the outcomes in the same
+/// order. If the budget is exhausted, runs stop early, but not before they have finished their
+/// warm-up and measured some seconds.
 ///
 /// # Errors
-/// If an option is out of range, or no task of the list requests GPUs.
+/// If an option is out of range, or no task of the workload requests GPUs.
 pub fn run_all(
     workload: &Workload,
     all: &[Options],
@@ -81,7 +83,8 @@ pub fn run_all(
                     .sum::<u64>()
             });
             let counts = some.iter().all(|options| start >= options.warm_up_s());
-            // The last round is not charged: a run that is complete was not cut short.
+            // Do not charge the last round. Otherwise a run that has finished could be reported as
+            // cut short by the budget.
             if start + ROUND_S < end && !budget.spend(steps.iter().sum()) && counts {
                 break;
             }
@@ -103,7 +106,8 @@ fn advance(
     measure: &Measure,
 ) -> u64 {
     if second == options.warm_up_s() {
-        // The warm-up counts only for the curves and the checks.
+        // The warm-up is over, so reset the statistics. Only the points of the curves and the
+        // number of invariant checks are kept.
         let before = std::mem::take(outcome);
         (outcome.points, outcome.checks) = (before.points, before.checks);
     }

@@ -10,7 +10,7 @@ pub(super) const CYCLE: Duration = Duration::from_secs(1);
 /// The options of one run.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Options {
-    /// The order in which agents are served.
+    /// The order in which the allocator offers agents.
     pub order: AgentOrder,
     /// How many frameworks share the cluster; each has a role of its own.
     pub frameworks: usize,
@@ -25,7 +25,8 @@ pub struct Options {
 }
 
 impl Options {
-    /// The warm-up, in seconds: at its end, as many tasks end as arrive.
+    /// The length of the warm-up, in seconds. After it, the cluster is in a steady state: tasks end
+    /// at the same rate as they arrive.
     pub(super) fn warm_up_s(&self) -> u64 {
         2 * self.mean_s
     }

@@ -21,7 +21,8 @@ pub struct Point {
 /// The results of a run after the warm-up.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Outcome {
-    /// How many seconds count: four mean run times, unless the budget ended.
+    /// How many simulated seconds were measured: four times the mean run time of a task, or less if
+    /// the budget was exhausted.
     pub counted_s: u64,
     /// How many tasks arrived.
     pub arrived: u64,
@@ -67,7 +68,8 @@ impl Outcome {
         self.waited_s as f64 / launched as f64
     }
 
-    /// Counts a second. `mean` has sums until [`Outcome::finish`].
+    /// Adds the sample of one simulated second. `mean` holds sums until [`Outcome::finish`] turns
+    /// them into means.
     pub(super) fn add(&mut self, point: &Point) {
         self.counted_s += 1;
         self.mean.alloc_pct += point.alloc_pct;

@@ -114,9 +114,9 @@ impl FromStr for Constraint {
     }
 }
 
-/// The cases that existing plans rely on, and that a scheduler rejects or reads differently: a
-/// count of 0, Unicode patterns without a scheduler's size limit, and `CLUSTER` with an exact
-/// string.
+/// Handles the constraints that the planner must keep accepting for compatibility, but that a
+/// scheduler rejects or interprets differently: a count of 0, Unicode patterns beyond a scheduler's
+/// size limit, and `CLUSTER` with an exact string.
 fn planner_only(written: &tepui_workload::Constraint) -> Option<Condition> {
     let value = written.value.as_deref();
     let value = value.filter(|value| !value.is_empty() && !written.field.is_empty())?;
@@ -133,7 +133,8 @@ fn planner_only(written: &tepui_workload::Constraint) -> Option<Condition> {
 }
 
 impl Constraint {
-    /// `hostname:UNIQUE` for an application that is a per-host daemon, on however few hosts.
+    /// A `hostname:UNIQUE` constraint that also marks its application as a per-host daemon, even if
+    /// it runs on few hosts.
     #[must_use]
     pub fn daemon() -> Constraint {
         Constraint {
@@ -142,7 +143,8 @@ impl Constraint {
         }
     }
 
-    /// `hostname:UNIQUE` for an application that is not a per-host daemon, on any number of hosts.
+    /// A `hostname:UNIQUE` constraint that also marks its application as not being a per-host
+    /// daemon, even if it runs on every host.
     #[must_use]
     pub fn replicas() -> Constraint {
         Constraint {
@@ -151,7 +153,8 @@ impl Constraint {
         }
     }
 
-    /// Whether only the machine decides, and not where other instances run.
+    /// Whether the constraint depends only on the machine itself, and not on where the
+    /// application's other instances run.
     #[must_use]
     pub fn is_fixed(&self) -> bool {
         use Condition::{Equals, Like, Unlike};
@@ -159,15 +162,17 @@ impl Constraint {
             && self.operator != Operator::Cluster
     }
 
-    /// Whether a machine is allowed while there are no instances.
+    /// Whether the constraint would allow the application's first instance on this machine.
     #[must_use]
     pub fn admits(&self, machine: &Machine) -> bool {
         !matches!(self.condition, Condition::AtMost(0)) && self.accepts(machine.value(&self.field))
     }
 
-    /// Whether a machine's value is allowed, without regard to instances.
+    /// Whether the constraint allows a machine with this attribute value, regardless of where other
+    /// instances run.
     fn accepts(&self, value: Option<&str>) -> bool {
-        // An agent offers the attribute `2.0` as `2`, but files and a master's JSON have `2.0`.
+        // Compare numbers numerically: an agent's offers have the attribute value `2.0` as `2`, but
+        // files and a master's JSON have `2.0`.
         if let Condition::Equals(_, Some(wanted)) = &self.condition
             && let Some(Ok(number)) = value.map(Scalar::parse)
         {
@@ -188,41 +193,44 @@ impl fmt::Display for Constraint {
     }
 }
 
-/// The constraints of one application, and the number of its instances by value.
+/// The constraints of one application, and how many of its instances run on each attribute value,
+/// such as each rack.
 #[derive(Clone, Debug)]
 pub struct Spread {
     constraints: Vec<Counted>,
 }
 
-/// A constraint, with the numbers of instances that it needs.
+/// A constraint, with the instance counts that are needed to evaluate it.
 #[derive(Clone, Debug)]
 struct Counted {
     column: Arc<Column>,
-    /// By value: how many instances have it. It is copied when it changes, because searches copy
-    /// the rules of all applications and then change few.
+    /// The number of instances on each attribute value. This is copy-on-write, because searches
+    /// clone the rules of all applications, but then change only a few.
     instances: Arc<[u32]>,
-    /// For each number of instances: how many values have it. Values without instances are not
-    /// counted. Only `GROUP_BY` and `CLUSTER` need this.
+    /// A histogram of `instances`: maps an instance count to the number of attribute values with
+    /// that count. Values without instances are left out. Only `GROUP_BY` and `CLUSTER` need this.
     sizes: BTreeMap<u32, u32>,
 }
 
-/// A constraint, with the values that the machines have for it.
+/// A constraint, with each machine's value of the attribute that it refers to.
 #[derive(Debug)]
 struct Column {
     constraint: Constraint,
     /// By machine: the index of its value in `allowed` and `instances`; 0 for machines without the
     /// attribute.
     group_of: Vec<u32>,
-    /// By value: whether the constraint allows it, without regard to instances.
+    /// For each attribute value, whether the constraint allows it, regardless of where other
+    /// instances run.
     allowed: Vec<bool>,
 }
 
-/// What applications with equal constraints share. It is valid for one list of machines.
+/// A cache of the per-machine data of each constraint, which applications with equal constraints
+/// share. It is valid for only one list of machines.
 #[derive(Debug, Default)]
 pub struct Columns(BTreeMap<String, Counted>);
 
 impl Spread {
-    /// The constraints of an application without instances.
+    /// The constraints of an application that has no instances yet.
     #[must_use]
     pub fn new(constraints: &[Constraint], machines: &[&Machine]) -> Spread {
         Spread::sharing(constraints, machines, &mut Columns::default())
@@ -255,16 +263,17 @@ impl Spread {
         all.for_each(|one| one.count(machine, -1));
     }
 
-    /// Identifies a machine's value for each constraint. Machines with equal results are the same
-    /// to all constraints.
+    /// Returns the index of the machine's attribute value for each constraint. If two machines have
+    /// equal results, no constraint can tell them apart.
     #[must_use]
     pub fn values(&self, machine: usize) -> Vec<u32> {
         let all = self.constraints.iter();
         all.map(|one| one.column.group_of[machine]).collect()
     }
 
-    /// Each constraint, with the index of each machine's value, and by value: whether it is
-    /// allowed, and how many instances have it. Fixed constraints count no instances.
+    /// Returns four things for each constraint: the constraint, the index of each machine's
+    /// attribute value, whether each value is allowed, and the number of instances on each value.
+    /// Constraints that depend only on the machine do not count instances.
     pub fn tables(&self) -> impl Iterator<Item = (&Constraint, &[u32], &[bool], Vec<u32>)> {
         self.constraints.iter().map(|one| {
             let column = &*one.column;
@@ -274,15 +283,16 @@ impl Spread {
         })
     }
 
-    /// Whether an instance on one machine may allow another machine, because `GROUP_BY` spreads
-    /// instances evenly: once each value has one instance, each may get a second one.
+    /// Whether the application has a `GROUP_BY` constraint. If so, starting an instance can make
+    /// other machines allowed again: once each value has one instance, each may get a second one.
     #[must_use]
     pub fn evens(&self) -> bool {
         let is_group = |one: &Counted| one.column.constraint.operator == Operator::GroupBy;
         self.constraints.iter().any(is_group)
     }
 
-    /// Whether all instances must have the same value, and there is no instance yet.
+    /// Whether a `CLUSTER` constraint requires all instances to share one attribute value, and no
+    /// instance has fixed that value yet.
     #[must_use]
     pub fn clusters(&self) -> bool {
         let undecided = |one: &Counted| {
@@ -342,7 +352,8 @@ impl Counted {
         self.one_less(before);
     }
 
-    /// Counts one value less among those with `size` instances.
+    /// Decrements the histogram entry `sizes[size]`, when an attribute value no longer has `size`
+    /// instances.
     fn one_less(&mut self, size: u32) {
         if size == 0 {
             return;
@@ -375,8 +386,8 @@ impl Counted {
         }
     }
 
-    /// Whether `GROUP_BY` allows one more instance with this value after another one has left its
-    /// machine.
+    /// Whether `GROUP_BY` allows one more instance on the attribute value `group`, once an instance
+    /// has left `from`.
     fn stays_even(&self, group: usize, from: usize, least: u32) -> bool {
         let left = self.column.group_of[from] as usize;
         let here = self.instances[group];
@@ -398,7 +409,8 @@ impl Counted {
     }
 }
 
-/// How many instances a constraint allows on each host; `None` if it is about something else.
+/// How many instances a constraint allows on each host; `None` if it does not limit the instances
+/// per host.
 #[must_use]
 pub fn per_host(constraint: &Constraint, machines: &[Machine]) -> Option<i64> {
     let Condition::AtMost(most) = constraint.condition else {

@@ -13,11 +13,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tepui_core::placement::Shape;
 
-/// A daemon runs on at least this part of the hosts that could run it, in percent.
+/// An application counts as a daemon only if it runs on at least this percentage of the hosts that
+/// could run it.
 const HOSTS_PERCENT: usize = 90;
 
-/// With fewer hosts than this, an instance on each host may as well be a replica of a service,
-/// such as a database. Usual numbers of replicas are 3 and 5.
+/// The minimum number of hosts for recognising a daemon. With fewer, an application with an
+/// instance on each host could also be a replicated service, such as a database with 3 or 5
+/// replicas.
 const HOSTS_MIN: usize = 6;
 
 /// One daemon.
@@ -47,7 +49,8 @@ impl Daemons {
     pub fn of(snapshot: &Snapshot, coming: &[Task]) -> Daemons {
         let hosts: BTreeSet<&str> = snapshot.machines.iter().map(Machine::host).collect();
         let unique = Constraint::daemon();
-        // `per_host` looks at every machine, so the usual spelling is checked first.
+        // Check for a literal `hostname:UNIQUE` first, because `per_host` is slow: it looks at
+        // every machine.
         let one_per_host = |one: &Constraint| {
             one.is_daemon != Some(false)
                 && (*one == unique || per_host(one, &snapshot.machines) == Some(1))
@@ -109,7 +112,7 @@ impl Daemons {
         needed.cloned().collect()
     }
 
-    /// A new machine, with only the resources that its daemons leave to other tasks.
+    /// Subtracts the resources of the daemons that would run on a new machine from its capacity.
     #[must_use]
     pub fn beside(&self, mut machine: Machine) -> Machine {
         for daemon in self.all.values() {
@@ -139,7 +142,8 @@ impl Daemons {
     #[must_use]
     pub fn sentence(&self) -> Option<String> {
         let fewest = self.all.values().map(|daemon| daemon.used).min()?;
-        // Daemons that the input names may be many, and may run on few hosts.
+        // If the input explicitly marks daemons, they may be many, and may run on few hosts. So
+        // name only the first few, and do not claim that they run on every host.
         if self.all.values().any(|one| is_stated(&one.constraints)) {
             let names: Vec<&str> = self.all.keys().map(|name| &**name).collect();
             let names = some_of(&names);
@@ -175,7 +179,8 @@ impl Daemon {
         }
         let open = snapshot.machines.iter().filter(|one| !one.closed);
         let able = open.filter(|one| can_run(one, &shape, constraints));
-        // Most applications have too few instances. That is certain before all hosts are seen.
+        // With more eligible hosts than this, the application has too few instances to be a daemon.
+        // That is true of most applications, so the loop below can stop early.
         let most = (running.len() + coming.len()) * 100 / HOSTS_PERCENT;
         let mut hosts = BTreeSet::new();
         for machine in able {
@@ -192,8 +197,9 @@ impl Daemon {
         let is_on_most = |used: usize| 100 * used >= HOSTS_PERCENT * hosts.len();
         let left = hosts.len() - used.len();
         let coming = coming.len();
-        // An application that runs on most hosts is a daemon. Otherwise arriving instances count as
-        // well, unless there are more of them than free hosts: then they are a demand for machines.
+        // An application that runs on most hosts is a daemon. If it does not yet, its arriving
+        // instances count too, unless they outnumber the hosts without an instance. In that case
+        // they are treated as ordinary tasks that need more machines.
         let is_daemon = is_on_most(used.len()) || coming <= left && is_on_most(used.len() + coming);
         (is_stated || is_daemon && hosts.len() >= HOSTS_MIN).then(|| Daemon {
             shape,

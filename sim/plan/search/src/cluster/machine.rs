@@ -25,7 +25,7 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// All resources of the machine, as free ones.
+    /// The free resources of the machine if it runs no tasks.
     #[must_use]
     pub fn free(&self) -> Free {
         Free::all_of(&self.capacity)
@@ -47,8 +47,8 @@ impl Machine {
         has("node-role.kubernetes.io/control-plane") || has("node-role.kubernetes.io/master")
     }
 
-    /// The value of `hostname` or of an attribute. `Rack` means the attribute `rack`, unless there
-    /// is one with exactly this name.
+    /// The machine's value for `field`, which is `hostname` or an attribute. An exact name is
+    /// preferred; otherwise `Rack` also finds the attribute `rack`.
     #[must_use]
     pub fn value(&self, field: &str) -> Option<&str> {
         if matches!(field, "hostname" | "@hostname") {

@@ -1,9 +1,9 @@
 //! Converts machines and tasks to the resources that the allocator and frameworks use.
 //!
-//! The scalar `gpus` must be a whole number. So a GPU counts as 1000 `gpus`, and a task that uses a
-//! part of a GPU gets a part of these. This way, parts of GPUs count correctly in dominant shares
-//! and in quota. The ranges [`SLOTS`] show how much of each GPU is free: each GPU has 1000 numbers,
-//! one for each thousandth of it. Ranges count neither in shares nor in quota.
+//! The scalar `gpus` must be a whole number, but tasks may use a fraction of a GPU. So one GPU is
+//! represented as 1000 `gpus`, which makes fractions count correctly in dominant shares and in
+//! quota. In addition, the range resource [`SLOTS`] tracks how much of each individual GPU is free:
+//! each GPU has 1000 numbers, one for each thousandth. Ranges count neither in shares nor in quota.
 
 use super::machine::Machine;
 use super::roles;
@@ -208,8 +208,9 @@ pub fn free(resources: &Resources, machine: &Machine) -> Free {
     free
 }
 
-/// Takes the resources of a task from an offer, with these GPUs of the machine. Returns `None` and
-/// takes nothing if it does not fit. `amounts` is [`task`] of the shape.
+/// Takes the resources of a task out of an offer, using the given GPUs of the machine. If the task
+/// does not fit, returns `None` and leaves the offer unchanged. `amounts` must be the result of
+/// [`task`] for the same shape.
 pub fn cut(
     room: &mut Room,
     amounts: &Resources,

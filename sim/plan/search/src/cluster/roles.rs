@@ -33,8 +33,8 @@ impl Default for RoleSettings {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Roles(pub BTreeMap<Arc<str>, RoleSettings>);
 
-/// Whether tasks of `role` may use resources reserved for `reserved`: this must be the same role or
-/// one above it.
+/// Whether tasks of `role` may use resources that are reserved for the role `reserved`. They may if
+/// `reserved` is the same role or an ancestor of it.
 #[must_use]
 pub fn covers(reserved: &str, role: &str) -> bool {
     let below = role.strip_prefix(reserved);

@@ -24,10 +24,11 @@ struct Part {
     /// The role that the resources are reserved for, as an index into the names given to
     /// `Room::new`.
     role: u32,
-    /// The reservation of the nearest role above, as an index into `Room::parts`.
+    /// The reservation of the nearest ancestor role, as an index into `Room::parts`.
     above: Option<usize>,
     reserved: Amounts,
-    /// Used by the role, and by roles below it that have no reservation on this machine.
+    /// The resources used by this role, and by its descendant roles that have no reservation of
+    /// their own on this machine.
     used: Amounts,
     /// The free part of `reserved`.
     left: Amounts,
@@ -94,8 +95,8 @@ impl Room {
         }
     }
 
-    /// Distributes the usage: first to the role's own reservation, then to those of the roles above
-    /// it, then to the unreserved resources.
+    /// Recomputes what is left of each reservation. A role's usage is charged first to its own
+    /// reservation, then to those of its ancestor roles, and then to the unreserved resources.
     fn settle(&mut self) {
         let mut inflow = vec![Amounts::default(); self.parts.len()];
         self.left = self.open;

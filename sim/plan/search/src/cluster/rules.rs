@@ -34,7 +34,7 @@ pub struct Demand {
     pub application: Arc<str>,
 }
 
-/// A demand without a role and an application.
+/// A demand with this shape, and with neither a role nor an application.
 impl From<Shape> for Demand {
     fn from(shape: Shape) -> Demand {
         Demand {
@@ -101,8 +101,8 @@ pub struct Tenant {
 }
 
 impl Tenant {
-    /// Whether the task has constraints, or a limit for its role. Then tasks on other machines can
-    /// decide whether a machine is allowed.
+    /// Whether the task has constraints, or its role has a limit. If so, tasks on other machines
+    /// affect whether it may run on a given machine.
     #[must_use]
     pub fn is_bound_elsewhere(&self) -> bool {
         self.limit.is_some() || self.spread.is_some()
@@ -114,14 +114,15 @@ impl Tenant {
         self.spread.is_some()
     }
 
-    /// Whether the task may use only unreserved resources, on any machine. Then only its shape
-    /// decides where it fits.
+    /// Whether the task has no constraints, no limit, and no reservations that it may use. Then its
+    /// shape alone decides where it fits.
     #[must_use]
     pub fn is_plain(&self) -> bool {
         self.chain.is_empty() && !self.is_bound_elsewhere()
     }
 
-    /// Whether both are instances of one application with constraints.
+    /// Whether this task and `other` are instances of the same application, and that application
+    /// has constraints.
     #[must_use]
     pub fn shares_constraints(&self, other: &Tenant) -> bool {
         self.spread.is_some() && self.spread == other.spread
@@ -152,7 +153,7 @@ struct Limit {
 #[derive(Clone, Debug)]
 pub struct Rules {
     closed: Vec<bool>,
-    /// By machine; `None` for machines without reservations.
+    /// The state of each machine's reservations; `None` for machines without reservations.
     rooms: Vec<Option<Box<Room>>>,
     /// All roles with reservations, sorted.
     reserving: Vec<Arc<str>>,
@@ -214,7 +215,8 @@ impl Rules {
         self.reserving.is_empty() && self.limits.is_empty() && self.spreads.is_empty()
     }
 
-    /// The part of a demand that counts. Without rules, roles and applications make no difference.
+    /// Drops the role and the application from a demand if the cluster has no rules, because they
+    /// then do not affect placement.
     pub(crate) fn relevant(&self, demand: Demand) -> Demand {
         match self.is_plain() {
             true => Demand::from(demand.shape),
@@ -250,8 +252,8 @@ impl Rules {
         }
     }
 
-    /// The free resources of a machine that a tenant may use, without regard to constraints and
-    /// limits.
+    /// The free resources of a machine that the task may use, given its role and the machine's
+    /// reservations. Constraints and limits are not checked.
     #[must_use]
     pub fn view(&self, machine: usize, free: &Free, tenant: &Tenant) -> Free {
         let mut view = *free;
@@ -335,8 +337,9 @@ impl Rules {
         Some(&self.spreads[tenant.spread?])
     }
 
-    /// How many more tasks the limit of their role allows. `None` if that depends on their
-    /// machines, because reserved resources are counted already.
+    /// How many more such tasks the role's limit allows. Returns `None` if the role can use
+    /// reservations. The answer then depends on where the tasks run, because reserved resources
+    /// already count towards the limit.
     #[must_use]
     pub fn within_limit(&self, tenant: &Tenant) -> Option<i64> {
         let Some(limit) = tenant.limit.map(|limit| &self.limits[limit]) else {
@@ -360,7 +363,8 @@ impl Rules {
         self.waits_to_move(machine, tenant, None)
     }
 
-    /// Like [`Rules::waits`], for a task that leaves `from` once it runs on the new machine.
+    /// Like [`Rules::waits`], but for a task that is being moved: it stops on `from` once it runs
+    /// on `to`.
     pub(crate) fn waits_to_move(&self, to: usize, tenant: &Tenant, from: Option<usize>) -> bool {
         let spread = self.spread(tenant);
         spread.is_some_and(|spread| spread.forbids_move(to, from).is_some())

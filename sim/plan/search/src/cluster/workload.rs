@@ -17,12 +17,12 @@ use tepui_core::placement::{Class, Free, Measure, Models, Shape, typical};
 pub struct Workload {
     /// The machines, sorted by name.
     pub machines: Vec<Machine>,
-    /// The machines, sorted by name.
+    /// The tasks, sorted by name.
     pub tasks: Vec<Task>,
     /// The names of GPU models; bit `n` of [`Models`] is the `n`th.
     pub models: Vec<String>,
-    /// All different shapes of tasks. Where a role or an application restricts where a task may
-    /// run, there is one entry for each role or application.
+    /// The distinct shapes of the tasks. A shape appears several times if its tasks have different
+    /// roles or applications that restrict where they may run.
     pub shapes: Vec<Shape>,
     /// The demand behind each of `shapes`. Roles and applications are only set where they restrict
     /// where a task may run.
@@ -94,9 +94,9 @@ impl Workload {
         named.join("|")
     }
 
-    /// The typical classes of all tasks. If few tasks use GPUs, none of their classes may be
-    /// typical, and all idle GPUs would count as fragments. In this case, the typical classes of
-    /// the tasks with GPUs are used.
+    /// The typical classes of tasks, against which fragmentation is measured. If few tasks use
+    /// GPUs, no class with GPUs may be among them, and all idle GPUs would count as fragments. In
+    /// that case, the typical classes are chosen among the tasks with GPUs only.
     #[must_use]
     pub fn classes(&self) -> Vec<Class> {
         let typical_of = |least: u32| {
@@ -132,9 +132,9 @@ impl Workload {
         machines.map(Machine::free).collect()
     }
 
-    /// Leaves per-host daemons out of a question about how many machines are needed: they need no
-    /// machine of their own. Each machine keeps only the resources that they leave to other tasks,
-    /// and their tasks are removed from the order of arrivals.
+    /// Removes per-host daemons from the workload, for computing how many machines are needed:
+    /// daemons need no machines of their own. Their resources are subtracted from each machine, and
+    /// their tasks are removed from `order`.
     pub fn leave_out(&mut self, daemons: &Daemons, order: &mut Order) {
         for machine in &mut self.machines {
             *machine = daemons.beside(std::mem::take(machine));
@@ -197,8 +197,9 @@ impl Order {
     }
 }
 
-/// The first arrivals, as indices into the list of tasks, until all tasks together request `load`
-/// percent of all GPUs. The tasks that run already request `there` thousandths of a GPU.
+/// The first arrivals, as indices into the list of tasks, up to the point where all tasks together
+/// request `load` percent of all GPUs. `there` is the amount that running tasks already request, in
+/// thousandths of a GPU.
 pub fn arrivals_up_to_load<'a>(
     workload: &'a Workload,
     order: &'a Order,

@@ -1,6 +1,6 @@
-//! Moves for a running cluster: those that even the load of machines, and those that empty some.
+//! Finds moves for a running cluster, either to balance the load of machines or to empty machines.
 //!
-//! The load of a machine is the larger of the shares of its cpus and its memory that tasks request.
+//! The load of a machine is the requested share of its cpus or of its memory, whichever is larger.
 
 use super::board::Board;
 use super::moves::{Move, Terms};
@@ -9,12 +9,13 @@ use crate::cluster::Snapshot;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-/// After a move, the new machine has at most this share of the load that the old one had. Smaller
-/// gains are not worth a restart.
+/// A move is made only if the target machine's load afterwards is at most this fraction of the
+/// source machine's load before. Smaller gains are not worth restarting a task.
 const WORTHWHILE: f64 = 0.9;
 
-/// At most `most` moves, in order, after which no single move is worthwhile. Each lowers the load
-/// of one machine and leaves the other below that, so the search ends.
+/// Returns up to `most` moves that balance the load, in order. The search stops when no single move
+/// is worthwhile. It always terminates, because each move lowers the source machine's load and
+/// keeps the target machine below the source's previous load.
 #[must_use]
 pub fn balance(snapshot: &Snapshot, terms: &Terms, most: usize, budget: &Budget) -> Vec<Move> {
     let mut board = Board::new(snapshot, terms);
@@ -41,7 +42,8 @@ pub fn balance(snapshot: &Snapshot, terms: &Terms, most: usize, budget: &Budget)
     board.moves
 }
 
-/// The load of a machine, if a task is added to it (1) or removed from it (-1).
+/// The load that a machine would have if a task were added to it (sign 1) or removed from it (sign
+/// -1).
 fn load(snapshot: &Snapshot, board: &Board<'_>, machine: usize, with: Option<(usize, i64)>) -> f64 {
     let all = &snapshot.machines[machine].capacity;
     let free = &board.free[machine];
@@ -54,7 +56,8 @@ fn load(snapshot: &Snapshot, board: &Board<'_>, machine: usize, with: Option<(us
     cpus.max(share(all.memory_mib, free.memory_mib - memory))
 }
 
-/// The task of a machine, and its new machine, for which the higher of both loads is lowest.
+/// Chooses a task on the machine `from` and a target machine for it, so that the higher of the two
+/// machines' loads after the move is as low as possible.
 fn best_move(snapshot: &Snapshot, board: &Board<'_>, from: usize) -> Option<(usize, usize)> {
     let before = load(snapshot, board, from, None);
     let movable = board.on[from]
@@ -73,23 +76,25 @@ fn best_move(snapshot: &Snapshot, board: &Board<'_>, from: usize) -> Option<(usi
             own.filter(|one| application(one) == application(&task))
                 .count() as i64
         };
-        // Positive numbers are ordered as their bits are. Of equal moves, the one that spreads its
-        // application most wins.
+        // Positive floats sort in the same order as their bit patterns. Among equally good moves,
+        // the one that spreads its application best wins.
         let higher = there.max(left).to_bits();
         Some((higher, Reverse(count(from) - count(to)), task, to))
     });
     each.min().map(|(_, _, task, to)| (task, to))
 }
 
-/// The movable `tasks` that fit on no open machine. Their own machines must be closed. The largest
-/// are placed first, so a better packing may exist.
+/// Returns those of the movable `tasks` that cannot be placed on any open machine. The caller must
+/// have closed the machines on which they run. Tasks are placed greedily, largest first, so a
+/// better packing may exist.
 #[must_use]
 pub fn without_room(snapshot: &Snapshot, terms: &Terms, tasks: &[usize]) -> BTreeSet<usize> {
     let mut board = Board::new(snapshot, terms);
     let mut tasks = Vec::from_iter(tasks.iter().copied().filter(|task| terms.movable[*task]));
     tasks
         .sort_by_key(|task| Reverse((board.shape(*task).cpu_milli, board.shape(*task).memory_mib)));
-    // A scheduler ignores departing tasks, both for constraints and for capacity.
+    // Take the tasks off their machines first, because a scheduler counts departing tasks neither
+    // for constraints nor for capacity.
     tasks.iter().for_each(|task| board.lift(*task));
     board.stays_even = false;
     tasks.retain(|task| board.first(*task).map(|at| board.put(*task, at)).is_none());

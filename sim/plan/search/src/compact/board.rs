@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use tepui_core::placement::{Devices, Free, Shape};
 
-/// The most shapes whose best machines are remembered. Each takes 128 KiB at 5,000 machines.
+/// The maximum number of shapes for which machine scores are cached. Each cache takes 128 KiB with
+/// 5,000 machines.
 const TREES_MAX: usize = 1024;
 
 /// The cluster after the moves so far. Tasks and machines have the indices of the snapshot.
@@ -18,22 +19,25 @@ pub(super) struct Board<'a> {
     pub(super) terms: &'a Terms,
     pub(super) free: Vec<Free>,
     pub(super) rules: Rules,
-    /// The tenant of each kind. Tasks of one kind can take each other's places.
+    /// The shape and rules of each kind of task. Tasks of the same kind are interchangeable.
     pub(super) tenants: Vec<Tenant>,
     pub(super) kind_of: Vec<usize>,
     pub(super) at: Vec<Placement>,
-    /// The tasks on each machine, except for those of per-host daemons, which end with it.
+    /// The tasks on each machine. Tasks of per-host daemons are left out, because they are never
+    /// moved: they stop with their machine.
     pub(super) on: Vec<Vec<usize>>,
     /// Whether each machine accepts tasks.
     pub(super) open: Vec<bool>,
     /// Whether `GROUP_BY` must also hold after a moved task has left its old machine.
     pub(super) stays_even: bool,
     pub(super) moves: Vec<Move>,
-    /// The GPUs that the task of each move used before.
+    /// For each move, the GPUs that its task used on the old machine, so that the move can be
+    /// undone.
     used: Vec<Devices>,
     /// The work that is not charged to a budget yet.
     pub(super) steps: u64,
-    /// Among machines with equal scores, the first in this order wins. `rank` is the inverse.
+    /// The machines in tie-breaking order: among equal scores, the first one wins. `rank` is the
+    /// inverse permutation.
     order: Vec<usize>,
     rank: Vec<u32>,
     /// The scores of all machines, by a task's shape and the reservations that it may use.
@@ -77,7 +81,8 @@ impl<'a> Board<'a> {
         }
     }
 
-    /// Sets the order in which all machines win ties.
+    /// Sets the tie-breaking order: among machines with equal scores, the first one in `order`
+    /// wins. It must list all machines.
     pub(super) fn prefer(&mut self, order: Vec<usize>) {
         for (rank, machine) in order.iter().enumerate() {
             self.rank[*machine] = rank as u32;
@@ -115,7 +120,8 @@ impl<'a> Board<'a> {
         self.changes.push(self.rank[machine]);
     }
 
-    /// Takes a task off its machine. `at` keeps the place where it was.
+    /// Takes a task off its machine, and frees its resources. `self.at` still holds its previous
+    /// placement.
     pub(super) fn lift(&mut self, task: usize) {
         let tenant = &self.tenants[self.kind_of[task]];
         let at = self.at[task];
@@ -156,7 +162,8 @@ impl<'a> Board<'a> {
         moves
     }
 
-    /// The default placement of a task on a machine on which it fits.
+    /// Places a task on the machine `place` with the default choice of GPUs. The task must fit
+    /// there. The board does not change.
     pub(super) fn usual(&self, task: usize, place: usize) -> Placement {
         let devices = self.free[place].usual_devices(self.shape(task));
         Placement { place, devices }

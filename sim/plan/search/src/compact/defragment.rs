@@ -37,7 +37,8 @@ pub enum Goal {
 }
 
 impl Goal {
-    /// Benefits are integers. Returns the benefit that stands for one GPU, machine or task.
+    /// The benefit value that corresponds to one GPU, one machine or one task. Benefits are scaled
+    /// in this way so that they can be integers.
     #[must_use]
     pub fn unit(&self, measure: &Measure) -> i64 {
         match self {
@@ -47,7 +48,7 @@ impl Goal {
     }
 }
 
-/// When the search ends.
+/// The conditions under which the search stops.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Limits {
     /// The most moves.
@@ -125,7 +126,8 @@ pub struct Defragmented {
 }
 
 impl Defragmented {
-    /// These groups, with the figures of the cluster before and after them.
+    /// Builds the result from these groups of moves, and computes the cluster's figures before and
+    /// after them.
     ///
     /// # Panics
     /// If the moves cannot be carried out.
@@ -177,7 +179,8 @@ pub fn defragment(
     let mut board = Board::new(snapshot, terms);
     // Like a scheduler, this search checks constraints only when the new instance starts.
     board.stays_even = false;
-    // Among equal benefits, tasks go to the fullest machine and leave the emptiest one.
+    // Sort the machines by how full they are. Among moves with equal benefits, this prefers the
+    // fullest machine as the target and the emptiest one as the source.
     let mut order: Vec<usize> = (0..board.free.len()).collect();
     let rest = |free: &Free| (free.gpu_milli, free.cpu_milli, free.memory_mib);
     order.sort_by_key(|machine| rest(&board.free[*machine]));
@@ -195,7 +198,8 @@ pub fn defragment(
     let mut before = usize::MAX;
     while groups.len() != before && board.moves.len() < limits.moves {
         before = groups.len();
-        // The best group of each machine, and after how many groups it was evaluated.
+        // For each machine, the best group of moves found for it, and how many groups had been
+        // carried out at that time. The count shows whether the entry is outdated.
         let mut seen: Vec<Option<(Group, usize)>> = vec![None; order.len()];
         for (rank, machine) in order.iter().enumerate().rev() {
             budget.tell(format!("{} moves found", board.moves.len()));
@@ -213,7 +217,9 @@ pub fn defragment(
                 false => search.group(&mut board, order[rank]),
             };
             let Some(group) = now else { continue };
-            // Without a budget, the group is not compared with the others again.
+            // Carry out the group if it was evaluated on the current board. Once the budget is
+            // exhausted, carry out any group that is good enough, without comparing it with the
+            // others again.
             if age == groups.len() || !should_continue && enough(&group) {
                 for step in &group.moves {
                     let place = step.to;
@@ -231,7 +237,7 @@ pub fn defragment(
     Defragmented::of(snapshot, terms, (measure, goal), groups)
 }
 
-/// The index of the best group; the last one of several.
+/// The index of the best group. If several are equally good, the last one wins.
 fn best(seen: &[Option<(Group, usize)>]) -> Option<usize> {
     let seen = seen
         .iter()
@@ -247,7 +253,7 @@ struct Search<'a> {
     plain: Tenant,
     /// Whether each task may still be moved.
     loose: Vec<bool>,
-    /// The most moves in all.
+    /// The maximum total number of moves.
     most: usize,
 }
 
@@ -341,14 +347,16 @@ impl Search<'_> {
         best.map(|(task, to, [benefit, _])| (task, to, benefit))
     }
 
-    /// How much of one more task of the goal's shape would fit beside all whole ones, in
-    /// thousandths of the scarcest resource. This decides between moves without a benefit yet.
+    /// How close a machine is to fitting one more task of the goal's shape, in thousandths: the
+    /// free fraction of such a task's scarcest resource, after all whole tasks are counted. This
+    /// breaks ties between moves that have no benefit by themselves.
     fn nearness(&self, free: &Free) -> i64 {
         let Goal::Headroom(wanted) = &self.goal else {
             return 0;
         };
         let mut has = Amounts::of_free(free);
-        // Each GPU counts at most for the part that one task uses of it.
+        // Count at most one task's share of each GPU, because a task cannot use more than that of a
+        // single GPU.
         let gpus = free.devices().iter().map(|one| wanted.gpu_milli.min(*one));
         has.gpu_milli = gpus.map(i64::from).sum();
         let asked = Amounts::of_shape(wanted);

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use tepui_core::placement::{Devices, Free, Measure, Policy};
 use tepui_core::rng::SplitMix64;
 
-/// How many of 1000 tasks may remain without a machine.
+/// How many tasks per thousand may remain unplaced while a set of machines still counts as enough.
 const PENDING_PER_MILLE: usize = 2;
 
 /// The default budget of a search for moves: about 1 s up to 500 machines, and 10 s from 2,500 on.
@@ -42,8 +42,9 @@ pub enum Soft {
     All,
 }
 
-/// The workload without the ignored constraints, and the applications that had them. Those of
-/// per-host daemons are kept, because they need no machine that other tasks do not need.
+/// Returns the workload without the constraints that `soft` selects, and the applications that lost
+/// their constraints. Per-host daemons keep theirs, because daemons never increase the number of
+/// machines.
 #[must_use]
 pub fn soften(workload: &Workload, soft: Soft, daemons: &Daemons) -> (Workload, Vec<Arc<str>>) {
     let instances = tally(workload.tasks.iter().map(|task| &*task.application));
@@ -102,8 +103,9 @@ impl<'a> Compaction<'a> {
         }
     }
 
-    /// Also tries to leave tasks where they run, and to place only those of machines that are
-    /// removed. So the result is never worse than what exists.
+    /// Makes the search also try the current placement: tasks stay where they run, and only the
+    /// tasks of removed machines are placed again. So the result is never worse than the existing
+    /// cluster.
     #[must_use]
     pub fn from_present(mut self, running: &[Running]) -> Compaction<'a> {
         let tasks = self.workload.tasks.iter().map(|task| task.name.as_str());
@@ -122,7 +124,7 @@ impl<'a> Compaction<'a> {
         self.shapes.len()
     }
 
-    /// How many of them may remain without a machine.
+    /// How many tasks may remain unplaced while a set of machines still counts as enough.
     #[must_use]
     pub fn allowed_pending(&self) -> usize {
         self.tasks() * PENDING_PER_MILLE / 1000
@@ -145,7 +147,8 @@ impl<'a> Compaction<'a> {
         Some(Bound { machines, by })
     }
 
-    /// The most hosts that an application needs because it limits its instances per host.
+    /// The largest number of hosts that any single application needs because of its limit on
+    /// instances per host.
     fn hosts(&self) -> usize {
         let demands = &self.workload.demands;
         let instances = tally(self.shapes.iter().map(|one| &*demands[*one].application));
@@ -177,7 +180,8 @@ impl<'a> Compaction<'a> {
             return Err(self.pending(&all, &[], usize::MAX).0);
         }
         let least = self.bound().map_or(0, |bound| bound.machines);
-        // For each seed: a number of machines that is too few, and one that is enough.
+        // The bisection range for each seed: a number of machines that is known to be too few, and
+        // a number that is known to be enough.
         let mut ranges: Vec<_> = seeds.iter().map(|seed| (*seed, 0, all.len())).collect();
         while ranges.iter().any(|(_, few, enough)| enough - few > 1) && budget.spend(steps) {
             let most = ranges.iter().map(|one| one.2).max().unwrap_or(0);
@@ -208,8 +212,9 @@ impl<'a> Compaction<'a> {
         (pending <= most, steps + more)
     }
 
-    /// How many tasks have no place on these machines if those of `present` stay where they run,
-    /// and the steps taken. Stops when there are more than `most`.
+    /// Places the tasks on these machines, leaving the tasks in `present` where they run. Returns
+    /// the number of unplaced tasks and the budget steps used. Stops once more than `most` tasks
+    /// are unplaced.
     fn pending(&self, machines: &[usize], present: &[Present], most: usize) -> (usize, u64) {
         let mut placer = Placer::of(self.workload, machines, self.measure, self.policy, 0);
         let mut left = vec![0_usize; self.workload.shapes.len()];

@@ -32,8 +32,8 @@ impl Move {
         }
     }
 
-    /// Moves a task if all rules allow it on the new machine while it still runs on the old one.
-    /// Returns whether they do.
+    /// Carries out the move if all rules allow the task on the new machine while it still runs on
+    /// the old one. Returns whether the move was made.
     pub(crate) fn make(&self, running: &Running, Occupied { free, rules }: &mut Occupied) -> bool {
         if self.to == self.from {
             return false;

@@ -11,16 +11,19 @@ use crate::place::{Crowd, Placement};
 use std::collections::BTreeSet;
 use tepui_core::placement::Amounts;
 
-/// The depths to try, in order, for chains of tasks that displace each other.
+/// The maximum chain lengths to try, in order, for tasks that displace each other. 0 means that no
+/// task is displaced.
 pub(super) const DEPTHS: [usize; 2] = [0, 2];
 
-/// How many more tasks may leave a machine than its sums require: the largest may fit nowhere.
+/// The numbers of additional tasks, beyond the minimum, that may be moved off a machine; they are
+/// tried in order. The minimum assumes that the largest tasks leave, but these may fit nowhere
+/// else.
 const EXTRA: [usize; 5] = [0, 1, 2, 4, 8];
 
 /// How many moves are tried to free capacity for one task on one machine.
 const TRIES: usize = 100;
 
-/// How often others may be pushed aside for one of these moves.
+/// How often other tasks may be displaced to make one such move possible.
 const EFFORT: usize = 8;
 
 /// Moves, and the places that waiting tasks have after them.
@@ -68,7 +71,9 @@ pub fn make_room(
     for (machine, tenant) in started.collect::<Vec<_>>() {
         rules.add(machine, &tenant);
     }
-    // Moves are made before any task starts, when constraints count fewer instances.
+    // Do not move running instances of a constrained application that also has waiting tasks. All
+    // moves happen before the waiting tasks start, so its constraints would then see other instance
+    // counts than this search does.
     let ruled: BTreeSet<_> = waiting.iter().map(|task| &task.application).collect();
     for (loose, one) in mover.crowd.loose.iter_mut().zip(&snapshot.running) {
         let application = &one.task.application;
@@ -94,7 +99,7 @@ pub fn make_room(
     }
     let least = kinds.iter().map(|(demand, tasks)| {
         let placed = tasks.iter().filter(|one| places[**one - running].is_some());
-        // Without moves, there is nothing to prove.
+        // If nothing was moved, the lower bound is 0. Passing 0 tasks skips its computation.
         let placed = if mover.made == 0 { 0 } else { placed.count() };
         least_moves(snapshot, &first, (demand, tasks[0]), placed)
     });
@@ -172,7 +177,8 @@ fn missing(crowd: &Crowd, task: usize, machine: usize) -> Amounts {
     missing
 }
 
-/// How many of these tasks must leave at least to free what is missing. `None` if all are too few.
+/// The minimum number of `tasks` that must leave their machine to free the `missing` resources.
+/// `None` if not even all of them free enough.
 fn fewest(crowd: &Crowd, missing: Amounts, tasks: &[usize]) -> Option<usize> {
     let mut short = missing.iter().filter(|(_, missing)| *missing > 0);
     short.try_fold(0, |most, (resource, mut missing)| {
@@ -187,7 +193,7 @@ fn fewest(crowd: &Crowd, missing: Amounts, tasks: &[usize]) -> Option<usize> {
     })
 }
 
-/// Moves tasks away so that others get a place on certain machines.
+/// Frees capacity for a task on a specific machine, by moving other tasks away from it.
 pub(super) struct Mover<'a> {
     pub(super) crowd: Crowd,
     terms: &'a Terms,
@@ -225,8 +231,8 @@ impl<'a> Mover<'a> {
         moves.collect()
     }
 
-    /// The ways to free capacity for a task, the best first: how many tasks may leave which
-    /// machine.
+    /// The options for freeing capacity for a task, the best first. Each is a pair: the number of
+    /// tasks that may be moved away, and the machine.
     pub(super) fn ways(&mut self, task: usize, among: impl Fn(usize) -> bool) -> Vec<[usize; 2]> {
         self.crowd.open.clone_from(&self.terms.open);
         let crowd = &self.crowd;
@@ -268,7 +274,8 @@ impl<'a> Mover<'a> {
             before = tasks.len();
             let ways = self.ways(*first, |machine| !rules.waits(machine, &tenant));
             let hosts: BTreeSet<usize> = ways.iter().map(|[_, machine]| *machine).collect();
-            // If each of these hosts needs an instance, a task that goes there costs more moves.
+            // If every one of these hosts must get an instance, do not move other tasks onto them:
+            // that would cost more moves later.
             if alone && depth == 0 && hosts.len() <= tasks.len() {
                 hosts.iter().for_each(|one| self.crowd.open[*one] = false);
             }
@@ -285,7 +292,8 @@ impl<'a> Mover<'a> {
         all - tasks.len()
     }
 
-    /// Starts or moves a task by one of its [`Mover::ways`], or changes nothing.
+    /// Starts or moves a task using one option from [`Mover::ways`]: up to `count` other tasks are
+    /// moved off `machine` for it. Returns whether that succeeded; on failure, nothing changes.
     pub(super) fn seat(&mut self, task: usize, [count, machine]: [usize; 2], depth: usize) -> bool {
         let before = self.crowd.steps().len();
         let was_open = self.crowd.open[machine];

@@ -17,10 +17,11 @@ pub struct Violation {
     pub application: Arc<str>,
     /// A `GROUP_BY`, `UNIQUE` or `MAX_PER`.
     pub constraint: Constraint,
-    /// How many instances have each value, the largest number first. Values without instances are
-    /// listed if `GROUP_BY` expects them and an open machine has them.
+    /// The number of instances on each attribute value, the largest first. Values without instances
+    /// are included as 0 if `GROUP_BY` expects more values than are in use, and an open machine has
+    /// such a value.
     pub counts: Vec<usize>,
-    /// How many instances must move at least.
+    /// The minimum number of instances that must move to repair the violation.
     pub misplaced: usize,
 }
 
@@ -44,7 +45,8 @@ pub fn violations(snapshot: &Snapshot) -> Vec<Violation> {
     each.flatten().collect()
 }
 
-/// How many moves these violations need at least. One move may repair several of an application.
+/// A lower bound for the moves that repair these violations. One move may repair several violations
+/// of the same application.
 #[must_use]
 pub fn least_moves(violations: &[Violation]) -> usize {
     let each = violations
@@ -64,7 +66,8 @@ fn violations_on(snapshot: &Snapshot, application: &Arc<str>, on: &[usize]) -> V
         let misplaced = match one.condition {
             Condition::AtMost(most) => counts.iter().map(|n| n.saturating_sub(most as usize)).sum(),
             Condition::Spread(values) => {
-                // More values than the constraint expects may stay empty, as in Marathon.
+                // Unused values count only up to the number that `GROUP_BY` expects. Any further
+                // values may stay empty, as in Marathon.
                 let lacking = (values as usize).saturating_sub(counts.len());
                 let is_open = |m: &&Machine| !m.closed && all.iter().all(|one| one.admits(m));
                 let machines = snapshot.machines.iter().take_while(|_| lacking > 0);

@@ -2,12 +2,15 @@
 
 use crate::cluster::{Condition, Spread};
 
-/// How many more instances may start in all. `each` has how many fit on each machine, and is
-/// lowered to how many may start there. `None` if that depends on the order in which they start.
+/// Returns how many more instances may start in total, or `None` if that depends on the order in
+/// which they start. On entry, `each` holds the number of instances that fit on each machine; it is
+/// lowered to the number that the constraints allow there.
 pub(super) fn allowed(spread: Option<&Spread>, each: &mut [i64]) -> Option<i64> {
     let mut shared = Vec::new();
     for (constraint, values, accepted, running) in spread.into_iter().flat_map(Spread::tables) {
-        // The first value stands for machines without the attribute.
+        // Detect a limit that applies per machine, because each machine has a value of its own.
+        // `accepted` has one extra entry, for machines without the attribute, so it is then longer
+        // than `each`.
         let most = match constraint.condition {
             Condition::AtMost(most) if accepted.len() > each.len() => Some(most),
             _ => None,
@@ -39,8 +42,9 @@ pub(super) fn allowed(spread: Option<&Spread>, each: &mut [i64]) -> Option<i64> 
                 .map(|(now, more)| now + more)
                 .filter(|count| *count > 0);
             let smallest = full.clone().min().unwrap_or(0);
-            // A value that is not in use yet holds the others back only after its first instance,
-            // unless the constraint waits for so many values.
+            // An unused value, such as an empty rack, limits the other values only once it has its
+            // first instance, unless the constraint requires that many values. So if further values
+            // can come into use, the result depends on the order of starts.
             let in_use = running.clone().filter(|now| *now > 0).count();
             if full.clone().count() > in_use.max(least as usize) {
                 return None;

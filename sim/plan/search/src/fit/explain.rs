@@ -10,7 +10,7 @@ use tepui_core::placement::{Amounts, Dimension};
 use tepui_core::words::{self, by_number};
 
 /// One sentence on whether all requested tasks fit. For a shape without a count, it says how many
-/// such tasks fit if no other shape without a count is added.
+/// such tasks fit, assuming that none of the other shapes without a count are placed.
 #[must_use]
 pub fn verdict(found: &[FitResult]) -> String {
     if let [one] = found

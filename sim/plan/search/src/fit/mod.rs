@@ -25,8 +25,8 @@ pub struct Headroom {
     pub fit_more: i64,
     /// How many more tasks of this shape would fit if all free resources were on one machine.
     pub by_totals: i64,
-    /// What prevents more such tasks, and on how many machines: a resource, or constraints and
-    /// limits.
+    /// For each reason why no more such tasks fit, the number of machines to which it applies. A
+    /// reason is a resource that runs out, or constraints and limits.
     pub causes: BTreeMap<Cause, usize>,
 }
 

@@ -40,7 +40,7 @@ pub struct Occupied {
 pub struct Shortfall {
     /// How many machines have too little of the resource.
     pub machines: usize,
-    /// On how many of the machines with too little of the resource nothing else blocks the task.
+    /// On how many of these machines this resource is the only obstacle for the task.
     pub alone: usize,
     /// The smallest amount of the resource that a machine lacks.
     pub least: i64,
@@ -55,8 +55,8 @@ pub struct WhyNot {
     pub machines: usize,
     /// How many machines would accept one more task.
     pub would_take: usize,
-    /// On how many machines each obstacle prevents one more task. A machine can have several
-    /// obstacles.
+    /// For each obstacle, the number of machines on which it prevents one more task. A machine can
+    /// have several obstacles.
     pub obstacles: BTreeMap<Obstacle, usize>,
     /// How much of each resource is missing. Resources that are reserved for other roles count as
     /// missing.
@@ -90,7 +90,8 @@ impl Occupied {
     pub(super) fn fits_on(&self, machine: usize, tenant: &Tenant) -> Fits {
         let free = &self.free[machine];
         let shape = tenant.shape();
-        // This is called for each kind on each machine, and a view is a copy.
+        // Build the role's view of the free resources only for reserved or closed machines. That
+        // copies them, and this runs for every kind of task on every machine.
         let (fit, lacks) = match self.rules.is_reserved(machine) || self.rules.is_closed(machine) {
             true => on_machine(&self.rules.view(machine, free, tenant), shape),
             false => on_full_machine(free, shape),
@@ -118,8 +119,8 @@ impl Occupied {
         times_in_all(views, tenant.shape())
     }
 
-    /// What prevents more tasks of a tenant after as many as fit were added, and on how many
-    /// machines.
+    /// Adds as many such tasks as fit, and returns why no more fit: for each cause, the number of
+    /// machines to which it applies.
     #[must_use]
     pub fn causes(&self, tenant: &Tenant) -> BTreeMap<Cause, usize> {
         let mut fits = self.fits(tenant);
@@ -127,7 +128,8 @@ impl Occupied {
         self.counted(&fits)
     }
 
-    /// How many machines that accept tasks have each cause.
+    /// For each cause in `fits`, the number of machines to which it applies. Closed machines are
+    /// not counted.
     pub(super) fn counted(&self, fits: &[Fits]) -> BTreeMap<Cause, usize> {
         let open = (0..fits.len()).filter(|machine| !self.rules.is_closed(*machine));
         tally(open.map(|machine| fits[machine].1))
@@ -229,20 +231,23 @@ impl Occupied {
         placed
     }
 
-    /// Machines with equal results are the same to all constraints of the tenant.
+    /// Returns the machine's attribute values that the tenant's constraints refer to, as indices.
+    /// If two machines have equal results, these constraints cannot tell them apart.
     fn values(&self, machine: usize, tenant: &Tenant) -> Vec<u32> {
         let spread = self.rules.spread(tenant);
         spread.map_or(Vec::new(), |spread| spread.values(machine))
     }
 
-    /// How many more tasks fit in all. Lowers [`Occupied::fits`] to what constraints and limits
-    /// allow: a machine counts at most as many tasks as all machines with its attribute values get.
+    /// Returns how many more tasks fit in total, taking constraints and limits into account. `fits`
+    /// comes from [`Occupied::fits`], and is lowered accordingly: a machine's entry is capped at
+    /// the number of tasks that all machines with the same attribute values may get together.
     pub(super) fn more(&self, tenant: &Tenant, fits: &mut [Fits]) -> i64 {
         let spread = self.rules.spread(tenant);
         let mut each: Vec<i64> = fits.iter().map(|(fit, _)| *fit).collect();
         let limit = self.rules.within_limit(tenant);
         let total = limit.and_then(|limit| Some(allowed(spread, &mut each)?.min(limit)));
-        // Where there is no formula, tasks are placed one by one.
+        // If the total cannot be computed by a formula, find it by placing tasks one by one on a
+        // copy.
         let total = total.unwrap_or_else(|| {
             let mut on = vec![0; each.len()];
             let total = (self.clone()).place_each(tenant, i64::MAX, |machine| on[machine] += 1);
@@ -256,8 +261,8 @@ impl Occupied {
                 .collect();
             total
         });
-        // With `CLUSTER`, the first task can go to any machine, and the others follow it. So no
-        // machine counts fewer tasks than fit there.
+        // Do not lower `fits` for a `CLUSTER` constraint without instances. The first task could go
+        // to any machine, and the others would follow it, so every machine could be filled.
         if !spread.is_some_and(Spread::clusters) {
             for (fits, most) in fits.iter_mut().zip(each) {
                 if most.min(total) < fits.0 {
@@ -307,8 +312,8 @@ impl Occupied {
     }
 }
 
-/// How much of a resource a machine lacks for one more task. For GPUs, the task gets those with the
-/// most free, and this is what they lack in total.
+/// How much of a resource a machine lacks for one more task. For GPUs, this assumes that the task
+/// gets the GPUs with the most free capacity, and sums what each of them lacks.
 fn short_by(view: &Free, shape: &Shape, resource: Dimension) -> i64 {
     let asked = Amounts::of_shape(shape)[resource];
     let sum = asked - Amounts::of_free(view)[resource];

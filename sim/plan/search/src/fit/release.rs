@@ -29,13 +29,13 @@ pub struct FitResult {
     pub fit: i64,
     /// How many of the wanted tasks would fit if all free resources were on one machine.
     pub by_totals: i64,
-    /// What prevents more such tasks, and on how many machines: a resource, or constraints and
-    /// limits.
+    /// For each reason why no more such tasks fit, the number of machines to which it applies. A
+    /// reason is a resource that runs out, or constraints and limits.
     pub causes: BTreeMap<Cause, usize>,
     /// Why no further task of this entry fits after these were placed.
     pub why: WhyNot,
-    /// How many orders of the entries were tried in vain, if yet another order might have a place
-    /// for all tasks. `None` if all tasks fit, or if it is certain that they fit in no order.
+    /// How many orders of the entries were tried without success. Only set if another order
+    /// might still fit all tasks; `None` if all tasks fit, or if no order can work.
     pub orders: Option<usize>,
 }
 
@@ -158,7 +158,8 @@ fn place_counted(
         failed_first(&start, ORDERS_MAX, std::convert::identity, |order| {
             let fewest = best.as_ref().map(|best| best.missing);
             let is_new = fewest != Some(0) && tried.len() < ORDERS_MAX && !tried.contains(order);
-            // The first order is tried with any budget.
+            // Stop if this order was already tried, or if the budget is exhausted. The first order
+            // is always tried, regardless of the budget.
             if !is_new || fewest.is_some() && !budget.spend(steps) {
                 return None;
             }

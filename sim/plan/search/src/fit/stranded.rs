@@ -30,8 +30,8 @@ pub const GPUS: usize = 4;
 /// How many resources there are.
 pub const COUNT: usize = RESOURCES.len();
 
-/// The steps of a search for the best mix of tasks on one machine: `STEPS` divided by the number of
-/// machines, but at least the first and at most the second number of `STEPS_EACH`.
+/// The step limit of the search for the best mix of tasks on one machine is `STEPS` divided by the
+/// number of machines, clamped to the range `STEPS_EACH`.
 const STEPS: usize = 20_000_000;
 const STEPS_EACH: (usize, usize) = (1000, 100_000);
 
@@ -90,22 +90,26 @@ impl OfCluster {
     }
 }
 
-/// Kinds with the same shape and role. They are one item of a mix.
+/// Kinds of tasks that have the same shape and role. The search for the best mix treats them as a
+/// single item.
 struct Alike {
     tenant: Tenant,
-    /// Items with the same number belong to one application with constraints: the number of
-    /// instances that a machine may run counts for all of them together.
+    /// The index of the counter that limits how many such tasks a machine may get. Items of the
+    /// same constrained application share a counter, because its limit applies to all of them
+    /// together.
     stock: usize,
-    /// For each kind: the number of its tasks, and how many each machine may take. That list is
-    /// empty if only resources limit them.
+    /// For each kind: its number of tasks, and a list of how many of them each machine may accept.
+    /// The list is empty if only resources limit the kind.
     kinds: Vec<(usize, Vec<u32>)>,
 }
 
-/// The tasks that are mixed, with the rules for where they may run.
+/// The kinds of tasks from which the best mix for each machine is chosen, with the rules for where
+/// they may run.
 struct Mixed<'a> {
     occupied: &'a Occupied,
     items: Vec<Alike>,
-    /// For each resource: the items that request it and how much, the most first.
+    /// For each resource, the items that request it, each with the requested amount, the largest
+    /// first.
     useful: [Vec<(usize, i64)>; COUNT],
     /// For each machine: a hash of how many tasks of each kind the rules allow there.
     allowed: Vec<u64>,
@@ -209,7 +213,8 @@ impl<'a> Mixed<'a> {
                 .filter(|(item, _)| alone[*item] > 0)
                 .collect();
             let most = useful.iter().map(|one| alone[one.0] * one.1).max();
-            // With many kinds, a single kind often uses up the resource.
+            // Skip the search if tasks of a single kind can already use up the resource. That is
+            // common when there are many kinds.
             if most >= Some(idle[resource]) {
                 continue;
             }
@@ -263,8 +268,8 @@ impl<'a> Mixed<'a> {
 }
 
 impl Alike {
-    /// For each kind: the number of its tasks, and how many may start on a machine whose resources
-    /// fit `fit` tasks.
+    /// For each kind, returns its number of tasks, and how many of them may start on `machine`.
+    /// `fit` is the number that the machine's free resources allow.
     fn each(&self, machine: usize, fit: i64) -> impl Iterator<Item = (usize, i64)> {
         let allowed = move |each: &[u32]| each.get(machine).map_or(fit, |one| i64::from(*one));
         (self.kinds.iter()).map(move |(tasks, each)| (*tasks, allowed(each)))
@@ -371,7 +376,7 @@ mod tests {
     #[test]
     fn what_a_mix_of_kinds_can_use_is_not_stranded() {
         let kinds = [(shape(3000, 1000, 0), 5), (shape(2000, 4000, 0), 5)];
-        // One of each uses all cpus. The memory is used best by two of the second kind.
+        // One task of each kind uses all cpus. Two tasks of the second kind use the most memory.
         let found = on(machine(5000, 9000, 0), &kinds);
         assert_eq!(found.amounts, [0, 1000, 0, 0, 0]);
         assert_eq!(found.because[1], Some(Cause::Lacks(Lacks::Cpu)));
@@ -427,10 +432,11 @@ mod tests {
         assert_eq!(with_constraint("rack:MAX_PER:2", racks), [2000; 3]);
         assert_eq!(with_constraint("rack:LIKE:r2", racks), [4000, 4000, 0]);
         assert_eq!(with_constraint("rack:CLUSTER", racks), [0; 3]);
-        // `GROUP_BY` allows one task more in r1 than fit in r2. That is enough to use all cpus.
+        // `GROUP_BY` allows r1 to have one more task than r2 can hold. That is enough to use all
+        // cpus.
         assert_eq!(with_constraint("rack:GROUP_BY", racks), [0; 3]);
-        // `GROUP_BY:3` allows a second task in a rack only once three racks have one, and there are
-        // two.
+        // `GROUP_BY:3` allows a second task in a rack only once three racks have a task, but there
+        // are only two racks.
         assert_eq!(with_constraint("rack:GROUP_BY:3", racks), [3000; 3]);
     }
 }

@@ -18,7 +18,8 @@ pub(super) struct Limit {
 }
 
 impl Limit {
-    /// How many more instances may run on an existing machine, or on a new one.
+    /// How many more instances may run on the existing machine with this index, or on a new machine
+    /// if `machine` is `None`.
     pub(super) fn left(&self, machine: Option<usize>) -> i64 {
         let runs = machine.and_then(|machine| self.runs.get(&machine));
         (self.most - runs.unwrap_or(&0)).max(0)
@@ -27,7 +28,8 @@ impl Limit {
 
 /// The limits of those applications that have one.
 pub(super) fn limits<'a>(snapshot: &Snapshot, wanted: &Counts<'a>) -> BTreeMap<&'a str, Limit> {
-    // `per_host` looks at every machine, and most applications have the same constraint.
+    // Cache the results of `per_host`, because it looks at every machine, and most applications
+    // have the same constraint.
     let mut known: BTreeMap<String, Option<i64>> = BTreeMap::new();
     let mut limit = |one: &Constraint| {
         let known = known.entry(one.to_string());

@@ -34,7 +34,8 @@ pub(super) struct Condition {
 }
 
 impl Condition {
-    /// The machines that are `there` and those of a mix of `types` must weigh as much as the tasks.
+    /// The condition that a scale gives: on that scale, the existing machines (`there`) plus the
+    /// bought machines of `types` must weigh at least as much as all tasks.
     pub(super) fn of_scale(
         scale: Scale,
         tasks: &BTreeMap<Shape, usize>,
@@ -50,12 +51,13 @@ impl Condition {
         }
     }
 
-    /// The most that one machine adds, but at least 1.
+    /// The largest contribution of a single machine to this condition, but at least 1.
     fn largest(&self) -> i128 {
         i128::from(self.each.iter().copied().fold(1, i64::max))
     }
 
-    /// What is missing beside the machines that every mix of a branch has.
+    /// How much this condition still requires after the branch's minimum number of machines of each
+    /// type (`branch.from`) is bought.
     fn rest(&self, branch: &Branch) -> i128 {
         let bought = self
             .each
@@ -71,7 +73,7 @@ impl Condition {
 pub enum Because {
     /// All tasks must fit.
     Tasks(Scale),
-    /// This part of the resource must remain free after all tasks were placed.
+    /// The requested headroom of this resource must remain free after all tasks are placed.
     Headroom(Dimension),
     /// A constraint allows only a few instances of an application on each host.
     Apart,
@@ -156,7 +158,7 @@ pub(super) fn lower_bound(
     Some(LowerBound { mix, ..least })
 }
 
-/// Groups the types that have the same price and count the same for all conditions.
+/// Groups the types that have the same price and contribute the same amount to every condition.
 fn alike(conditions: &[Condition], offers: &[Offer]) -> Vec<Vec<usize>> {
     let mut alike: BTreeMap<(i64, Vec<i64>), Vec<usize>> = BTreeMap::new();
     for (kind, offer) in offers.iter().enumerate() {
@@ -185,7 +187,8 @@ fn least_price(conditions: &[Condition], offers: &[Offer], budget: &Budget) -> O
         .max(1);
     let solve = |branch: Branch| {
         let (least, fractions) = solve(&conditions, offers, &branch)?;
-        // All prices are multiples of `step`, so the price of a mix is one too.
+        // Round the bound up to a multiple of `step`. All prices are multiples of `step`, so the
+        // price of any mix is one too.
         let least = (least + step - 1).div_euclid(step) * step;
         Some(Leaf {
             branch,

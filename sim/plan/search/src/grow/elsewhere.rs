@@ -9,10 +9,11 @@ use crate::fit::Occupied;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Attributes are suggested for at most this many kinds of tasks.
+/// Attributes are suggested for at most this many kinds of unplaced tasks.
 const KINDS_MAX: usize = 8;
 
-/// The most types and values of an attribute that are tried, and the most values that are named.
+/// Limits on suggestions. `VALUES_MAX` applies to both the machine types and the attribute values
+/// that are tried; `NAMED_MAX` to the values that are named to the user.
 const VALUES_MAX: usize = 64;
 const NAMED_MAX: usize = 4;
 
@@ -40,8 +41,9 @@ pub(super) fn explain(full: &Snapshot, types: &[MachineType], left_out: &mut [Le
     }
 }
 
-/// A sentence that suggests this attribute, with the values that help, for the first type that
-/// would then run one more task. `None` if it helps no type.
+/// Returns a sentence that suggests adding this attribute to a machine type, and lists the values
+/// that help. It names the first type that could then run one more task. `None` if the attribute
+/// helps on no type.
 fn with_attribute(
     full: &Snapshot,
     types: &[MachineType],

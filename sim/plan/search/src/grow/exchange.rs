@@ -1,8 +1,8 @@
-//! Finds the cheapest fleet if existing machines may be returned.
+//! Finds the cheapest fleet if existing machines may be given back.
 //!
-//! For the lower bound, these machines are offered at their prices like any type. The resulting mix
-//! determines how many of each kind to keep. The tasks of the other machines are then placed like
-//! waiting tasks.
+//! To compute the lower bound, the existing machines are treated like types that can be bought at
+//! their prices. The resulting mix determines how many of each kind to keep. The tasks of the other
+//! machines are then placed like waiting tasks.
 
 use super::kept::groups;
 use super::moving::{AfterMoves, described, least_with_moves, resettled};
@@ -16,13 +16,16 @@ use tepui_core::placement::{Capacity, Policy};
 /// How many sets of machines to give back are tried.
 const TRIES: usize = 4;
 
-/// If equal machines have more prices than this, the lower bound uses the lowest for all.
+/// If machines with equal resources have more different prices than this, the lower bound uses the
+/// lowest price for all of them.
 const PRICES_MAX: usize = 4;
 
-/// A cheaper fleet. Machines without a price stay, and count for nothing.
+/// A cheaper fleet, reached by giving back some existing machines and buying others. Machines
+/// without a price are always kept, and count as free of charge.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Exchange {
-    /// What to buy and to move. Its bound is one for `fleet_milli`.
+    /// The machines to buy, and the tasks to move. Its `bound_milli` is a lower bound for
+    /// `fleet_milli`, and not for the purchase alone.
     pub after: AfterMoves,
     /// The machines to give back after the moves.
     pub give_back: Vec<String>,
@@ -34,8 +37,9 @@ pub struct Exchange {
     pub without_price: usize,
 }
 
-/// The price of an existing machine: its own, or that of the type which an attribute such as `type`
-/// names, or the lowest of the types with its cpus, memory and GPUs.
+/// The price of an existing machine. The first of these that exists is used: the machine's own
+/// price, the price of the type that an attribute such as `type` names, or the lowest price among
+/// the types with the same cpus, memory and GPUs.
 #[must_use]
 pub fn price_of(machine: &Machine, types: &[MachineType]) -> Option<i64> {
     let mut names = machine
@@ -52,8 +56,9 @@ pub fn price_of(machine: &Machine, types: &[MachineType]) -> Option<i64> {
     machine.price_milli.or(named).or_else(lowest)
 }
 
-/// A fleet for the largest of these moments that costs less than the existing machines plus a
-/// purchase for `price_milli`, which must fit all tasks. `None` if none was found.
+/// Searches for a fleet that fits the largest of `moments`, and is cheaper than keeping all
+/// existing machines and spending `price_milli`. `price_milli` must be the price of a purchase with
+/// which all tasks fit. Returns `None` if no such fleet was found.
 #[must_use]
 pub fn exchange(
     question: &Question<'_>,
@@ -99,8 +104,9 @@ pub fn exchange(
         let site = match resettled(&planner, cluster, &leave, policies, moments) {
             Ok(site) => site,
             Err(lost) => {
-                // Keep the machines whose tasks could not be placed. If there are none, keep half
-                // of all machines.
+                // Try again with fewer machines to give back. Keep the machines whose tasks could
+                // not be placed. If the failure names no such task, give back only half as many
+                // machines.
                 gone.retain(|one| !on[*one].iter().any(|task| lost.binary_search(task).is_ok()));
                 gone.truncate(gone.len() >> usize::from(lost.is_empty()));
                 continue;
@@ -119,8 +125,9 @@ pub fn exchange(
                 before_milli,
             });
         }
-        // For the next try, keep the machines with the most tasks, up to the amount paid above the
-        // bound.
+        // The fleet costs more than the lower bound. For the next try, keep some of the machines
+        // that were given back, those with the most tasks first, until their prices add up to that
+        // excess.
         let mut above = fleet_milli - bound_milli;
         while above > 0
             && let Some(machine) = gone.pop()
@@ -131,14 +138,16 @@ pub fn exchange(
     best
 }
 
-/// The tasks that must leave each machine before it is given back, and the machines that may be
-/// given back, in classes: a type for each, and its machines, those to keep first.
+/// Groups the machines that may be given back into classes of similar machines. Returns the tasks
+/// that would have to leave each machine, a machine type for each class, and the machines of each
+/// class. Within a class, the machines that should rather be kept come first.
 fn classes(
     prepared: &Prepared<'_>,
     snapshot: &Snapshot,
 ) -> (Vec<Vec<usize>>, Vec<MachineType>, Vec<Vec<usize>>) {
     let machines = &snapshot.machines;
-    // A reservation would be lost with its machine, and a closed one may be under repair.
+    // Never give back a machine that has reservations, which would be lost with it, or a closed
+    // machine, which may be under repair. Machines without a price stay too.
     let stays =
         |one: &Machine| one.closed || !one.reserved.is_empty() || one.price_milli.unwrap_or(0) == 0;
     let mut held: Vec<bool> = machines.iter().map(stays).collect();

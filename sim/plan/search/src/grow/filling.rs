@@ -1,12 +1,13 @@
-//! Places tasks, and buys a machine whenever one has no place. This gives a first mix in one pass,
-//! whatever the budget, and finds the tasks that no machine helps.
+//! Places tasks one by one, and buys a machine whenever a task does not fit. This gives a first mix
+//! in one pass, regardless of the budget, and finds the tasks that no purchase helps.
 
 use super::left_out::why_not;
 use super::trial::{Fitting, Trial};
 use crate::place::Placement;
 use std::collections::BTreeMap;
 
-/// How many machines of all types together are ready to be bought at first.
+/// The initial size, over all types, of the pool of closed machines that are opened as they are
+/// bought.
 const SPARE: usize = 48;
 
 /// The tasks without a place, as indices into [`Trial::coming`], and the reason for each.
@@ -40,8 +41,8 @@ impl Trial<'_> {
         best.expect("the first order is tried")
     }
 
-    /// The tasks that have no place on any machines up to `most`. Several orders are tried, and the
-    /// one that leaves out the fewest tasks counts.
+    /// The tasks that cannot be placed even if up to `most` machines of each type are bought.
+    /// Several orders are tried, and the one that leaves out the fewest tasks is used.
     pub(super) fn hopeless(&self, most: &[usize]) -> Hopeless {
         let nothing = vec![0; most.len()];
         let mut fewest = None::<Hopeless>;
@@ -114,7 +115,7 @@ impl Trial<'_> {
         if !hopeless.is_empty() {
             return Err(hopeless);
         }
-        // Machines that were not bought are removed, so the later ones get lower numbers.
+        // Remove the pool's machines that were not bought, and renumber the machines after them.
         let mut site = self.site.clone();
         let mut unused = spare.concat();
         unused.sort_unstable();

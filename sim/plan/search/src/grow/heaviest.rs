@@ -43,7 +43,7 @@ impl Room {
         }
     }
 
-    /// Whether no task of any kind fits.
+    /// Whether the machine is so full that no kind of task fits.
     pub(super) fn is_full(&self) -> bool {
         self.most.iter().all(|most| *most == 0)
     }
@@ -54,7 +54,7 @@ impl Room {
     }
 }
 
-/// The heaviest tasks of a machine.
+/// The result of the search for the heaviest set of tasks that fits on a machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Load {
     /// An upper bound: no tasks that fit on the machine together weigh more.
@@ -153,8 +153,8 @@ struct Item {
     most: i64,
     /// The price of the resources that one task uses.
     worth: f64,
-    /// By how much all tasks of this kind and of the kinds after it can weigh more than the price
-    /// of what they use.
+    /// An upper bound for how much the tasks of this kind and of all later kinds can weigh beyond
+    /// the price of the resources that they use.
     rest: f64,
 }
 

@@ -7,12 +7,12 @@ use crate::place::bounds::{least_machines, scales};
 use std::collections::BTreeMap;
 use tepui_core::placement::{Amounts, Capacity, Free, Shape};
 
-/// The most types of machines. If there are more, amounts are rounded up, which can make the bound
-/// weaker, but not wrong.
+/// The maximum number of machine types. If there are more, capacities are rounded up to merge
+/// similar types. That can make the bound weaker, but never wrong.
 const TYPES_MAX: usize = 32;
 
-/// The number of binary digits to which amounts are rounded up. The next number is used if there
-/// are still too many types.
+/// The precisions to try, in order, as the number of significant bits to which capacities are
+/// rounded up. The next precision is used if there are still too many types.
 const DIGITS: [u32; 6] = [63, 8, 6, 4, 3, 2];
 
 /// The most conditions for the linear program. Those that need the largest part of all machines are
@@ -29,9 +29,10 @@ pub(crate) struct Kept {
     pub(crate) of_type: Vec<(Vec<usize>, usize)>,
 }
 
-/// Computes how many machines must stay on so that these tasks can run. All tasks fit on all
-/// machines together. Machines that are `held` stay on in any case. `hosts` is how many machines an
-/// application needs because its instances may not share one.
+/// Computes a lower bound for the number of machines that must stay on to run these tasks. The
+/// tasks must fit when all machines are on. Machines marked in `held` stay on in any case. `hosts`
+/// is the number of machines that some application needs because its instances may not share a
+/// host.
 pub(crate) fn kept(
     tasks: &BTreeMap<Shape, usize>,
     machines: &[Capacity],

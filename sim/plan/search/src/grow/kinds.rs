@@ -14,8 +14,7 @@ use std::collections::BTreeMap;
 /// Kinds with at least this many tasks are always rounded to the nearest number of tasks.
 const SMALL: usize = 10;
 
-/// If there are at least this many smaller kinds, they are rounded up or down so that their sum is
-/// right.
+/// The balanced rounding is used only if at least this many kinds have fewer than [`SMALL`] tasks.
 const MANY: usize = 8;
 
 /// Tasks with the same resources, role and application.
@@ -27,8 +26,9 @@ struct Kind<'a> {
     tasks: usize,
     /// How many copies were added so far.
     copies: usize,
-    /// How growth is rounded, in thousandths: with 300, for example, 4.3 tasks more are 5 copies,
-    /// and 4.2 are 4.
+    /// The rounding threshold for this kind, in thousandths: fractions from this value on are
+    /// rounded up. With 300, for example, a growth of 4.3 tasks adds 5 copies, and a growth of 4.2
+    /// adds 4.
     from_milli: i64,
 }
 

@@ -1,4 +1,4 @@
-//! Tasks that have no place whatever is bought, and the reasons.
+//! Tasks that cannot be placed, whatever is bought, and the reasons.
 
 use crate::cluster::{Obstacle, Task, amount_alone, amount_in_words};
 use crate::fit::explain::obstacle_in_words;
@@ -28,7 +28,7 @@ pub struct LeftOut {
     pub helps: Option<String>,
 }
 
-/// Adds a task that is too large for each of these machines.
+/// Records a task that is too large for every one of `rooms`, together with an explanation.
 pub(super) fn add(all: &mut Vec<LeftOut>, task: &Task, rooms: &[Free], models: &[String]) {
     match all.iter_mut().find(|one| one.shape == task.shape) {
         Some(known) => known.tasks += 1,
@@ -36,7 +36,7 @@ pub(super) fn add(all: &mut Vec<LeftOut>, task: &Task, rooms: &[Free], models: &
     }
 }
 
-/// Adds a task with the reason why it has no place.
+/// Records a task that cannot be placed, with `why` as the reason.
 pub(super) fn add_because(all: &mut Vec<LeftOut>, task: &Task, why: String) {
     let same = |one: &&mut LeftOut| one.shape == task.shape && one.why == why;
     match all.iter_mut().find(same) {

@@ -26,8 +26,9 @@ pub(super) struct Solved {
 pub(super) fn maximise(gain: &[f64], constraints: &[(Vec<f64>, f64)]) -> Option<Solved> {
     let columns = gain.len();
     let rows = constraints.len();
-    // Variables are numbered: first those of `gain`, then the slack of each constraint. Those of
-    // the basis have a row and no column. The last column has the limits, the last row the goal.
+    // Variables are numbered: first those of `gain`, then one slack variable per constraint. In the
+    // table, each basic variable has a row, and each other variable has a column. The last column
+    // holds the limits, and the last row holds the objective.
     let goal = gain.iter().map(|gain| -gain).chain([0.0]).collect();
     let mut table: Vec<Vec<f64>> = constraints
         .iter()
@@ -96,7 +97,8 @@ mod tests {
 
     #[test]
     fn a_textbook_program_is_solved() {
-        // Hillier and Lieberman's windows and doors: 3x + 5y, with x <= 4, 2y <= 12, 3x + 2y <= 18.
+        // The textbook example from Hillier and Lieberman: maximise 3x + 5y, with x <= 4, 2y <= 12
+        // and 3x + 2y <= 18.
         let constraints = [
             (vec![1.0, 0.0], 4.0),
             (vec![0.0, 2.0], 12.0),

@@ -18,11 +18,12 @@ const PLACES_MAX: usize = 12;
 /// With more types than this, types that another type dominates are skipped.
 const TYPES_MAX: usize = 16;
 
-/// The attributes that every machine has a value of, even if the input lacks it.
+/// Attributes that describe a location. Every real machine is in some rack, zone and region, even
+/// if the input does not say which.
 const LOCATIONS: [&str; 3] = ["rack", "zone", "region"];
 
-/// The types of machines that can be bought, with one variant for each place into which they can be
-/// put.
+/// The machine types that can be bought, with one variant for each location (such as a rack) into
+/// which a type's machines can be put.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Located {
     /// The types that the user listed, or variants of them.
@@ -146,8 +147,9 @@ impl Located {
     }
 }
 
-/// Whether a type without a limit has at least the same resources for at most the same price, and
-/// the same values of these attributes. Of equal types, the first beats the others.
+/// Whether the type at index `number` is dominated: another type is available in unlimited numbers,
+/// has at least the same resources, costs no more, and has the same values for `fields`. If two
+/// types are equal, the first one dominates.
 fn is_beaten(types: &[MachineType], number: usize, fields: &BTreeSet<&str>) -> bool {
     let covers = |one: &MachineType, other: &MachineType| {
         let has = &one.capacity;
@@ -176,7 +178,8 @@ fn places(machines: &[Machine], fields: &[&str]) -> Vec<Place> {
         values.collect::<Place>()
     });
     let mut counts = tally(all);
-    // A new machine may lack a label that only some machines have, but it is in some rack.
+    // "No value" is a valid choice for an ordinary label that only some machines have. It is not
+    // valid for a location, because a new machine is always in some rack.
     let is_location = |field: &String| LOCATIONS.iter().any(|name| same_name(name, field));
     if counts.len() == 1 || counts.keys().flat_map(Place::keys).any(is_location) {
         counts.remove(&Place::new());

@@ -47,7 +47,8 @@ use crate::cluster::{Demand, Sums, shape_in_words};
 use tepui_core::placement::Shape;
 use thiserror::Error;
 
-/// The machines to buy until one moment, and what the cluster is like then.
+/// The plan at one stage of growth: the machines bought up to then, and the resulting state of the
+/// cluster.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Point {
     /// The moment.
@@ -98,8 +99,8 @@ pub enum NotEnough {
         /// Why the shape has no place.
         why: String,
     },
-    /// All machines that can be bought are not enough at this moment. If tasks are the reason, this
-    /// has the name of the first one without a place.
+    /// Even buying all available machines is not enough at the named stage of growth. If a task is
+    /// the reason, the variant also has the name of the first task that does not fit.
     #[error(
         "{0}: even all machines that can be bought are not enough{first}; allow more, or other \
          types",
@@ -118,7 +119,7 @@ pub struct Plan {
     pub points: Vec<Point>,
     /// Tasks that have no place, whatever is bought.
     pub left_out: Vec<LeftOut>,
-    /// What the machines for the largest moment would cost if nothing was bought for earlier
-    /// moments. `None` if there is only one moment.
+    /// What the machines for the largest workload would cost if they were bought all at once,
+    /// instead of in stages. `None` if there is only one stage.
     pub at_once_milli: Option<i64>,
 }

@@ -16,8 +16,8 @@ use crate::place::{Crowd, Placement};
 use std::collections::BTreeSet;
 use tepui_core::placement::{Devices, Policy};
 
-/// The limits on the number of moves, tried in order. Keeping moves few matters more than the last
-/// bit of savings.
+/// The limits on the number of moves, tried in order. They are small, because avoiding moves
+/// matters more than the last bit of savings.
 const MOVES: [usize; 3] = [1, 4, 16];
 
 /// A purchase that is enough after some moves.
@@ -25,9 +25,9 @@ const MOVES: [usize; 3] = [1, 4, 16];
 pub struct AfterMoves {
     /// How many machines of each type to buy.
     pub mix: Vec<usize>,
-    /// What they cost.
+    /// The total price of the machines in `mix`, in thousandths.
     pub price_milli: i64,
-    /// What has to be paid at least, however many tasks are moved.
+    /// A lower bound for that price, no matter how many tasks are moved.
     pub bound_milli: i64,
     /// The moves, in order.
     pub moves: Vec<NamedMove>,
@@ -44,14 +44,14 @@ pub struct NamedMove {
     pub from: String,
     /// The machine to which it goes.
     pub to: String,
-    /// Whether the new instance cannot start beside the old ones. Such moves come last: all of
-    /// their tasks stop, and then start again.
+    /// Whether the task must be stopped before it can start on the new machine. Such moves come
+    /// last: all of their tasks are stopped first, and then started again.
     pub stops_first: bool,
 }
 
-/// Purchases for the largest of these moments that cost less than `price_milli`, because running
-/// tasks are moved before. Those with the fewest moves come first, and each costs less than the one
-/// before. All tasks must have a place if enough is bought.
+/// Finds purchases for the largest of `moments` that cost less than `price_milli`, because running
+/// tasks are moved first. The results are sorted by increasing number of moves, and each is cheaper
+/// than the previous one. Requires that some purchase fits all tasks.
 #[must_use]
 pub fn after_moves(
     question: &Question<'_>,
@@ -165,11 +165,12 @@ fn clear(crowd: &mut Crowd, task: usize, machine: usize, may: impl Fn(&usize) ->
     false
 }
 
-/// Plans for the largest moment on `cluster`, a changed copy of the planner's snapshot. The running
-/// tasks `leave` (sorted) need a place like waiting ones, and the site has their moves.
+/// Plans a purchase for the largest of `moments` on `cluster`, which is a modified copy of the
+/// planner's snapshot. `leave` is a sorted list of running tasks that must be placed again, like
+/// waiting tasks. The returned site includes their moves.
 ///
 /// # Errors
-/// Those of `leave` that have no place; none if no purchase is enough.
+/// The tasks in `leave` that cannot be placed. The list is empty if no purchase is enough at all.
 pub(super) fn resettled(
     planner: &Planner<'_>,
     mut cluster: Snapshot,
@@ -224,7 +225,8 @@ pub(super) fn least_with_moves(
 ) -> Option<Least> {
     let mut snapshot = question.snapshot.clone();
     let daemons = question.snapshot.daemons();
-    // Tasks on a closed machine need no capacity elsewhere as long as they stay.
+    // Keep the tasks that need not be placed again: pinned tasks, daemons, and tasks on closed
+    // machines, which use no capacity that other tasks could get.
     let stays = |one: &Running| {
         let is_closed = question.snapshot.machines[one.machine].closed;
         one.pinned || is_closed || daemons.contains(&one.task.application)
@@ -247,8 +249,8 @@ pub(super) fn least_with_moves(
     )
 }
 
-/// The running tasks that may be pushed aside. Tasks with a constraint on racks stay, because each
-/// of them decides where the others may run. So do per-host daemons.
+/// The running tasks that may be displaced. This excludes per-host daemons, and tasks with a
+/// constraint on racks, because moving one instance changes where the others may run.
 pub(super) fn movable(snapshot: &Snapshot) -> Vec<usize> {
     let daemons = snapshot.daemons();
     let stays = |application: &str| {
@@ -267,7 +269,7 @@ pub(super) fn in_order(
     moves: impl Iterator<Item = (usize, Placement)>,
 ) -> (Vec<Move>, Vec<Move>) {
     let moves = moves.map(|(task, at)| Move::new(task, snapshot.running[task].machine, at));
-    // A task that was taken from a machine may get its place back.
+    // Drop the moves of tasks that the search displaced, but then put back on the same machine.
     let mut waiting: Vec<Move> = moves.filter(|step| step.from != step.to).collect();
     let mut done = Vec::new();
     let mut state = None;
@@ -280,7 +282,8 @@ pub(super) fn in_order(
     (done, waiting)
 }
 
-/// The purchase and the moves of a site.
+/// Converts a site to the result for the user: the machines to buy, and the moves with the names of
+/// tasks and machines.
 pub(super) fn described(question: &Question<'_>, site: Site, bound_milli: i64) -> AfterMoves {
     let all = site.snapshot(question, &[]);
     let moves = site

@@ -28,7 +28,7 @@ const KINDS_MAX: usize = 24;
 /// The most searches for the heaviest tasks of a machine, for all new conditions together.
 const SEARCHES_MAX: usize = 5_000;
 
-/// What such a search takes of the budget.
+/// The budget steps that are charged for one search for the heaviest tasks.
 const SEARCH_STEPS: u64 = 2_000;
 
 /// The most conditions to add, and the most linear programs to solve to find each of them.
@@ -46,8 +46,8 @@ const KEPT: usize = 3;
 /// The weight of the heaviest kind.
 const HEAVIEST: f64 = 1e6;
 
-/// A condition is only added if the machines that it proves to be missing cost more than this part
-/// of the price of the dearest type.
+/// A condition is added only if the machines that it proves to be missing cost more than this
+/// fraction of the price of the most expensive type.
 const EPSILON: f64 = 1e-4;
 
 /// The tasks to place, and the machines on which they may run.
@@ -57,8 +57,8 @@ pub(super) struct Patterns {
     wanted: Vec<i64>,
     /// Existing machines, and how many of them are alike.
     there: Vec<(Room, i64)>,
-    /// Machines that can be bought, each with its lowest price, as a part of the price of the
-    /// dearest type.
+    /// The machines that can be bought, each with its lowest price as a fraction of the price of
+    /// the most expensive type.
     offered: Vec<(Room, f64)>,
     /// The index in `offered` of each type that can be bought.
     of_type: Vec<usize>,
@@ -93,7 +93,8 @@ pub(super) fn sharpened(
 impl Patterns {
     fn new(question: &Question<'_>, wanted: &Counts<'_>) -> Patterns {
         let limits = limits(question.snapshot, wanted);
-        // A kind has an application only if few of its instances may run on a host.
+        // Group tasks into kinds by shape. The application is part of the key only if it limits its
+        // instances per host.
         let mut counts: BTreeMap<(Shape, Option<&str>), i64> = BTreeMap::new();
         for (application, shapes) in wanted {
             let limited = limits.contains_key(application).then_some(*application);
@@ -146,9 +147,9 @@ impl Patterns {
         }
     }
 
-    /// Finds a condition that this mix does not meet, and that proves as much as possible to be
-    /// missing, measured by the price of machines. `None` if there is no such condition, or if the
-    /// remaining number of `searches` is too small to find one.
+    /// Finds a condition that `mix` violates, preferring the condition for which the missing
+    /// machines cost the most. Returns `None` if there is no such condition, or if the remaining
+    /// number of `searches` is too small to find one.
     fn missed_by(&self, mix: &[f64], searches: &mut usize, budget: &Budget) -> Option<Condition> {
         let mut bought = vec![0.0; self.offered.len()];
         for (count, kind) in mix.iter().zip(&self.of_type) {
@@ -210,8 +211,8 @@ impl Patterns {
         }
     }
 
-    /// How much it costs at least to add to the `bought` machines what they lack, according to the
-    /// condition that these weights give.
+    /// A lower bound for the price of the machines that must be added to `bought`, so that the mix
+    /// meets the condition derived from `weights`.
     fn gain(&self, weights: &[i64], loads: &(Vec<Load>, Vec<Load>), bought: &[f64]) -> f64 {
         let (offered, _) = loads;
         let mut missing = self.condition(weights, loads).least as f64;
@@ -238,8 +239,8 @@ struct Program {
 struct Pattern {
     factors: Vec<f64>,
     limit: f64,
-    /// How many programs in a row were solved without this limit having an effect. `None` if the
-    /// limit is never removed.
+    /// For how many consecutive solutions this limit has had no effect. `None` if the limit must
+    /// never be removed.
     idle: Option<usize>,
 }
 
@@ -260,8 +261,8 @@ impl Program {
                 .iter()
                 .filter(|(room, _)| room.most_of(kind) > 0);
             let each = alone.map(|(room, price)| price / room.most_of(kind) as f64);
-            // A kind that fits only on existing machines may weigh as much as the dearest type that
-            // can be bought, because some limit is needed.
+            // Every weight needs an upper limit. For a kind that fits on no type that can be
+            // bought, use 1.0, the price of the most expensive type.
             let limit = each.min_by(f64::total_cmp).unwrap_or(1.0);
             program.limit(&[(kind, 1.0)], limit, None);
         }

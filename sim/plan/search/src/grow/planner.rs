@@ -1,4 +1,4 @@
-//! Makes the plan of one policy, for one moment after another.
+//! Computes the purchase plan for one policy, one stage of growth after another.
 
 use super::apart::{self, Counts};
 use super::bound::{Because, Condition, LowerBound, strongest};
@@ -104,7 +104,8 @@ impl<'a> Prepared<'a> {
     }
 }
 
-/// The conditions that every mix meets on which some tasks fit, and the lower bound from them.
+/// The conditions that a mix must meet to fit a given set of tasks, and the lower bound for the
+/// price that follows from them.
 pub(super) struct Least {
     pub(super) conditions: Vec<Condition>,
     pub(super) bound: LowerBound,
@@ -121,13 +122,15 @@ pub(super) struct Planned<'a> {
 pub(super) struct Planner<'a> {
     pub(super) question: Question<'a>,
     growing: &'a [&'a Task],
-    /// The bounds so far, which are the same for all policies; see [`key`].
+    /// A cache of the lower bounds for each set of tasks; see [`key`]. The bounds do not depend on
+    /// the policy.
     bounds: RefCell<BTreeMap<Vec<*const Task>, Option<Rc<Least>>>>,
     /// The sets of tasks for which a mix was found.
     complete: RefCell<BTreeSet<Vec<*const Task>>>,
 }
 
-/// Identifies a set of tasks in any order. The copies that growth adds have one address.
+/// A cache key for a set of tasks, regardless of their order: the sorted addresses of the tasks.
+/// Copies that growth adds all refer to the same task, so its address is repeated.
 fn key(tasks: &[&Task]) -> Vec<*const Task> {
     let mut key: Vec<*const Task> = tasks.iter().copied().map(std::ptr::from_ref).collect();
     key.sort_unstable();
@@ -174,15 +177,17 @@ impl<'a> Planner<'a> {
         trial.without_purchase().is_some()
     }
 
-    /// Finds a mix for the largest moment alone. For the other moments, only machines of this mix
-    /// are bought, as long as they are enough. So nothing is bought early that is useless later.
+    /// First finds a mix for the largest moment alone. Then plans all moments, buying only machines
+    /// from that mix as long as they are enough. This avoids early purchases that would be useless
+    /// later.
     pub(super) fn plan(&self, how: How<'_>, moments: &[Moment]) -> Result<Planned<'a>, NotEnough> {
         let largest = moments
             .iter()
             .max_by_key(|moment| moment.factor_milli)
             .filter(|_| moments.len() > 1)
             .map(std::slice::from_ref);
-        // If this fails, the plan for all moments fails too, and names the first that does.
+        // Ignore a failure here. Planning all moments below then fails too, and its error names the
+        // first moment that fails.
         let goal = largest.and_then(|largest| self.one_by_one(how, largest, None).ok());
         let within = goal.as_ref().map(|goal| goal.site.mix.as_slice());
         let mut planned = self.one_by_one(how, moments, within)?;
@@ -287,7 +292,7 @@ impl<'a> Planner<'a> {
         tasks: &mut Vec<&Task>,
         left_out: &mut Vec<LeftOut>,
     ) -> Result<(), NotEnough> {
-        // Another plan has already placed all of these tasks.
+        // Skip the check if an earlier plan has already placed this same set of tasks.
         if site.placed.is_empty() && self.complete.borrow().contains(&key(tasks)) {
             return Ok(());
         }
@@ -338,7 +343,8 @@ pub(super) fn least(question: &Question<'_>, tasks: &[&Task]) -> Option<Least> {
     Some(Least { conditions, bound })
 }
 
-/// The conditions that follow from the headroom in percent. They are also enough for it.
+/// The conditions for keeping the requested percentage of each resource free. They are sufficient
+/// as well as necessary, so the percentage needs no other check.
 fn share_left(question: &Question<'_>, tasks: &[&Task]) -> Vec<Condition> {
     let percent = question.headroom.percent;
     if percent == 0 {

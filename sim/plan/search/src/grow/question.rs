@@ -32,7 +32,7 @@ impl MachineType {
         }
     }
 
-    /// Whether two types differ only in where their machines are.
+    /// Whether two types are the same except for the location of their machines, such as the rack.
     pub(super) fn is_like(&self, other: &MachineType) -> bool {
         self.price_milli == other.price_milli && self.capacity == other.capacity
     }
@@ -79,7 +79,7 @@ pub struct Question<'a> {
 }
 
 impl Question<'_> {
-    /// The price of so many machines of each type.
+    /// The total price of `mix`, which holds the number of machines of each type.
     pub(super) fn price(&self, mix: &[usize]) -> i64 {
         let all = mix.iter().zip(self.types);
         let prices = all.map(|(count, kind)| *count as i64 * kind.price_milli);

@@ -28,7 +28,8 @@ pub struct MixLeft {
     pub percent: i64,
     /// The same growth as a number of additional tasks.
     pub tasks: usize,
-    /// No placement allows a higher percentage. `None` if even the largest that is tried may fit.
+    /// An upper bound for `percent`, with any placement. `None` if even the largest growth that is
+    /// tried might fit.
     pub bound: Option<i64>,
 }
 
@@ -38,7 +39,8 @@ pub fn usual_steps(snapshot: &Snapshot) -> u64 {
     120_000 * snapshot.machines.len().clamp(800, 5000) as u64
 }
 
-/// One way to place tasks, and whether they are rearranged afterwards.
+/// A placement method: the policy, the order of the tasks, and whether tasks are rearranged
+/// afterwards.
 type Method = (Policy, Arrange, bool);
 
 /// Each order with each policy.
@@ -47,7 +49,8 @@ fn methods(policies: &[Policy], together: bool) -> impl Iterator<Item = Method> 
     Arrange::ALL.into_iter().flat_map(all)
 }
 
-/// Whether these tasks may fit. If false, no placement fits all of them.
+/// A quick necessary check. If it returns false, no placement fits all of these tasks; true does
+/// not guarantee that one exists.
 fn may_fit(snapshot: &Snapshot, tasks: &[&Task]) -> bool {
     let tasks = by_shape(tasks.iter().map(|task| &task.shape));
     least_machines(&tasks, &open(snapshot), 0).is_some()
@@ -115,14 +118,16 @@ pub fn places(
     let (tasks, rules): (Vec<&Task>, _) = (pending.iter().collect(), snapshot.rules());
     may_fit(snapshot, &tasks).then_some(())?;
     [false, true].into_iter().find_map(|together| {
-        // Each half has its own budget, so that rearranging also gets a turn on large clusters.
+        // Give plain placement and rearranging half of the budget each. Otherwise plain placement
+        // could use up all of it on a large cluster.
         let budget = Budget::of(usual_steps(snapshot) / 2);
         let mut all = methods(policies, together).take_while(|_| !budget.has_ended());
         all.find_map(|method| place(snapshot, &rules, &tasks, (method, seeded), &budget))
     })
 }
 
-/// The last number of `from..=to` that passes, if `from` does. Numbers near `from` are tried first.
+/// Returns the largest number in `from..=to` for which `passes` returns true, assuming that it does
+/// for `from`. This is a galloping search, so numbers near `from` are tried first.
 fn last_passing(mut from: i64, mut to: i64, mut passes: impl FnMut(i64) -> bool) -> i64 {
     let mut stride = 1;
     while from < to {
@@ -157,7 +162,7 @@ pub fn mix_left(
         percent = last_passing(percent, bound, |percent| {
             let place = || place(snapshot, &rules, &more(percent), (method, seeded), budget);
             let tell = |_: &_| budget.tell(format!("{percent} % more fit, at most {bound} %"));
-            // The first steps are those of listing the tasks.
+            // Before placing the tasks, charge the budget for building the list of tasks.
             budget.spend(40 * usual.len() as u64) && place().inspect(tell).is_some()
         });
     }

@@ -10,15 +10,17 @@ use super::trial::{Fitting, THOROUGH, Trial};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-/// Limits the time to improve a mix, where machines are removed and exchanged. This is the number
-/// of mixes to test, times the number of tasks to place on each.
+/// Limits the work of improving one mix by removing and exchanging machines. This is the maximum
+/// for the number of tested mixes multiplied by the number of tasks to place.
 const PLACED_MAX: usize = 400_000;
 
-/// The fewest and the most mixes that are tested to improve one, whatever [`PLACED_MAX`] allows.
+/// The range to which the number of mixes tested in one improvement is clamped. It overrides
+/// [`PLACED_MAX`].
 const TRIES: (usize, usize) = (40, 300);
 
-/// With rearranging, testing a mix takes longer. These limits say how many orders are tried first,
-/// how many machines are added to the mix of the lower bound, and how many other mixes are tested.
+/// Testing a mix takes longer when tasks are rearranged, so that mode has its own limits. In order:
+/// how many task orders are tried at the start, how many machines are added to the mix from the
+/// lower bound, and how many other mixes are tested.
 const STARTS_TOGETHER: usize = 2;
 const ADDED_MAX: usize = 40;
 const TRIES_TOGETHER: usize = 48;
@@ -55,7 +57,7 @@ pub(super) fn cheapest(trial: &Trial<'_>, fractions: &[f64]) -> Option<Fitting> 
     improved.min_by_key(rank)
 }
 
-/// Mixes on which all tasks fit.
+/// Returns the starting points of the search: several mixes on which all tasks fit.
 fn starts(trial: &Trial<'_>, fractions: &[f64]) -> Vec<Fitting> {
     let how = trial.how;
     let mut found = Vec::new();
@@ -70,8 +72,10 @@ fn starts(trial: &Trial<'_>, fractions: &[f64]) -> Vec<Fitting> {
             });
     let mut mixes: Vec<Vec<usize>> = vec![whole.collect()];
     mixes.extend((how.improves && how.stall_limit == 0).then(|| vec![0; fractions.len()]));
-    // Small tasks can use up the machines of a limited type that larger ones need. So the last
-    // resort is to begin with all of these. One for each task is enough.
+    // If only a limited number of machines of a type can be bought, small tasks may fill them
+    // before the larger tasks that need that type arrive. So the last resort is a mix that starts
+    // with the maximum number of each such type, but with no more machines per type than there are
+    // tasks.
     let limited = trial.most.iter().map(|most| match *most {
         usize::MAX => 0,
         most => most.min(trial.coming.len()),
@@ -106,7 +110,9 @@ fn completed(trial: &Trial<'_>, mut bought: Vec<usize>, order: &[usize]) -> Opti
         if how.stall_limit > 0 {
             return together(trial, bought, order, filled.as_ref()).or(filled);
         }
-        // With the user's order, the policy must choose among all machines from the beginning.
+        // If the user gave the order (so there is only one), the policy must choose among all
+        // machines from the first task on. So repeat the placement with the machines just bought,
+        // until no more are needed.
         let filled = filled?;
         if how.orders.len() > 1 || filled.bought == bought || question.budget.has_ended() {
             return Some(filled);
@@ -115,8 +121,8 @@ fn completed(trial: &Trial<'_>, mut bought: Vec<usize>, order: &[usize]) -> Opti
     }
 }
 
-/// A mix on which all tasks fit after rearranging, and that costs no more than `filled`. Adds one
-/// machine at a time, of a type that helps the first unplaced task.
+/// Searches for a mix on which all tasks fit after rearranging, and that costs no more than
+/// `filled`. Adds one machine at a time, of a type that helps the first unplaced task.
 fn together(
     trial: &Trial<'_>,
     mut bought: Vec<usize>,
@@ -126,7 +132,8 @@ fn together(
     let question = &trial.question;
     let dearest = filled.map_or(i64::MAX, |filled| question.price(&filled.bought));
     for added in 0..ADDED_MAX {
-        // The first mix costs exactly the lower bound, so it is worth a thorough search.
+        // Search thoroughly only for the first mix, before any machine is added. Its price is the
+        // lower bound, so a success there is optimal.
         let stall_limit = [THOROUGH, trial.how.stall_limit][added.min(1)];
         (question.price(&bought) <= dearest).then_some(())?;
         let helps = match trial.fit_together(&bought, (order, stall_limit)) {
@@ -215,18 +222,21 @@ fn changes(trial: &Trial<'_>, bought: &[usize]) -> Vec<[(usize, usize); 2]> {
     }
     found.sort_by_key(|change| Reverse(saved(*change, &price)));
     if trial.how.stall_limit > 0 {
-        // Machines are put into other racks where that helps, so one rack is enough here.
+        // Keep only one of the changes that differ only in the rack of a type. Testing a mix tries
+        // other racks anyway.
         let class = |kind: usize| types.iter().position(|other| other.is_like(&types[kind]));
         let mut seen = BTreeSet::new();
         found.retain(|change| seen.insert(change.map(|(kind, count)| (class(kind), count))));
-        // A failure takes long here, and small savings fail less often.
+        // Try small savings first. With rearranging, a failed test takes long, and small savings
+        // fail less often.
         found.reverse();
     }
     found
 }
 
-/// Exchanges to try: how many machines at `price` to remove, and how many at `other` to add. These
-/// are one for one, one for several that are cheaper together, and several for one that is cheaper.
+/// The exchanges to try, as pairs: the number of machines at `price` to remove, and the number at
+/// `other` to add. There are three kinds: one for one, one for several that together cost less, and
+/// several for one that costs less than they do.
 fn exchanges(price: i64, other: i64) -> Vec<(usize, usize)> {
     let mut all = vec![(1, 1)];
     if other > 0 {

@@ -13,9 +13,9 @@ pub(super) struct Site {
     pub(super) bought: Vec<usize>,
     /// How many machines of each type were bought.
     pub(super) mix: Vec<usize>,
-    /// The placements of the wanted tasks, as far as they have been placed.
+    /// The placements of the waiting and added tasks that have been placed so far.
     pub(super) placed: Vec<Placement>,
-    /// Running tasks that must be moved before, in order.
+    /// The moves of running tasks that must happen before the new tasks start, in order.
     pub(super) moved: Vec<Move>,
     /// Further moves, whose tasks must stop before they start again.
     pub(super) stopped: Vec<Move>,

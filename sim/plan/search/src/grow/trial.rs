@@ -25,7 +25,8 @@ const RETRIES_MAX: usize = 4;
 /// How many other racks are tried for the machines of a mix.
 const ELSEWHERE_MAX: usize = 4;
 
-/// The stall limit for one of many mixes, and for checking whether anything has to be bought.
+/// Limits on the turns without progress while rearranging tasks. `QUICK` is for testing one of many
+/// mixes; `THOROUGH` is for checking whether anything has to be bought at all.
 pub(super) const QUICK: usize = 60;
 pub(super) const THOROUGH: usize = 400;
 
@@ -40,7 +41,8 @@ pub(super) struct Trial<'a> {
     pub(super) demands: Vec<Demand>,
     /// The demand of each new task, and then of each task that must fit as headroom.
     pub(super) coming: Vec<usize>,
-    /// How many of `coming` are new tasks.
+    /// The number of new tasks at the start of `coming`. The remaining entries are the headroom
+    /// tasks.
     pub(super) new: usize,
     /// The orders in which the new tasks may be placed, as indices into `coming`.
     pub(super) orders: Vec<Vec<usize>>,
@@ -58,7 +60,8 @@ pub(super) struct How<'a> {
     pub(super) policy: Policy,
     /// The orders in which the policy places them.
     pub(super) orders: &'a [Arrange],
-    /// Whether to look for cheaper mixes after the first one of each order.
+    /// Whether to keep searching for cheaper mixes after the first working mix for each order is
+    /// found.
     pub(super) improves: bool,
     /// How many turns without progress to spend on rearranging tasks if the policy cannot place all
     /// of them; 0 disables rearranging.
@@ -85,7 +88,7 @@ impl<'a> How<'a> {
 pub(super) struct TooFew {
     /// The demands that the policy could not place.
     without: BTreeSet<usize>,
-    /// The types of which one more machine would have a place for the first task without one.
+    /// The types of which one more machine would fit the first unplaced task.
     pub(super) helps: Vec<usize>,
 }
 
@@ -138,7 +141,8 @@ impl<'a> Trial<'a> {
             .iter()
             .zip(&site.mix)
             .map(|(kind, now)| kind.most.map_or(usize::MAX, |most| most - now));
-        // The first result requires a trial, even if the budget is exhausted.
+        // Ignore an exhausted budget here: a trial must still be prepared, or there would be no
+        // result at all.
         let _ = (question.budget).spend(80 * (cluster.running.len() + new.len()) as u64);
         Trial {
             movable: movable.into_iter().zip(running).collect(),
@@ -162,7 +166,8 @@ impl<'a> Trial<'a> {
         site
     }
 
-    /// A placer for the machines of a site, which has the tasks of earlier moments.
+    /// A placer for the machines of a site, with the tasks of earlier stages of growth already
+    /// placed.
     pub(super) fn placer(&self, site: &Site) -> Placer<'_> {
         let question = &self.question;
         let mut cluster = self.cluster.borrow_mut();
@@ -276,8 +281,8 @@ impl<'a> Trial<'a> {
         coming.chain(running).collect()
     }
 
-    /// Calls `place` with this order, and then with orders in which the demands that it returns
-    /// come first. An order that the user gave is kept.
+    /// Calls `place` with the given order. If it returns demands that did not fit, calls it again
+    /// with these moved to the front. An order that the user gave is never changed.
     pub(super) fn retry(
         &self,
         first: &[usize],
@@ -301,10 +306,11 @@ impl<'a> Trial<'a> {
         }
     }
 
-    /// Rearranges tasks until they fit. If that fails, puts machines into other racks.
+    /// Rearranges tasks until they fit on the mix `bought`. If that fails, tries the same machines
+    /// in other racks.
     ///
     /// # Errors
-    /// What helps if the machines stay in their racks.
+    /// The failure of the original mix, which lists the types that would help.
     pub(super) fn fit_together(
         &self,
         bought: &[usize],
@@ -326,8 +332,9 @@ impl<'a> Trial<'a> {
         })
     }
 
-    /// The mix that was tried last, with one machine in another rack, where it helps. `None` if all
-    /// such mixes were tried.
+    /// Returns a variant of the last mix in `tried`, in which one machine is put into another rack,
+    /// so that it becomes one of the types in `helps`. `None` if all such variants were already
+    /// tried.
     fn moved_to(&self, helps: &[usize], tried: &[Vec<usize>]) -> Option<Vec<usize>> {
         let bought = tried.last()?;
         let types = self.question.types;

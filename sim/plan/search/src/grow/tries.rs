@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tepui_core::placement::Policy;
 
-/// For this many steps, tasks are rearranged after every policy, not only after the best one.
+/// Until this many budget steps are used, rearranging is tried with every policy. After that, it is
+/// tried only with the best policy.
 const EVERY_POLICY_STEPS: u64 = 50_000_000;
 
 /// The order in which the tasks of one moment are placed.
@@ -126,13 +127,15 @@ impl Contest<'_, '_> {
         Some(&self.found.as_ref()?.as_ref().ok()?.best)
     }
 
-    /// Whether there is an answer, and no better one is possible or the budget has ended.
+    /// Whether the search can stop: a plan has been found, and either no better plan is possible or
+    /// the budget is exhausted.
     fn is_over(&self) -> bool {
         let has_ended = self.planner.question.budget.has_ended();
         self.found.is_some() && has_ended || self.best().is_some_and(Best::is_proven)
     }
 
-    /// Makes one more plan, unless the contest is over. Returns its rank; the lowest is the best.
+    /// Computes one more plan, unless the search can stop, and keeps it if it is the best so far.
+    /// Returns its rank; lower is better.
     fn enter(&mut self, how: How<'_>) -> Option<((usize, i64), i64)> {
         // Of two plans with the same price at the end, the one that buys later is better.
         let rank = |best: &Best| {
@@ -169,7 +172,8 @@ impl<'a> Planner<'a> {
             found: None,
         };
         let start = self.question.budget.used();
-        // If the user gave an order, every task gets the place that its policy chooses.
+        // Do not rearrange if the user gave the order (so there is only one): every task must then
+        // stay where the policy puts it.
         let may_rearrange = orders.len() > 1;
         let mut ranked = policies.to_vec();
         let first = |policy: &Policy| {
@@ -213,7 +217,8 @@ impl<'a> Planner<'a> {
         for moment in moments[..last].chunks(1) {
             points.extend(self.plan(how, moment)?.best.plan.points);
         }
-        // Machines that an earlier moment needs would be missing from the rest of the plan.
+        // If an earlier moment needs a purchase after all, plan all moments together. Otherwise the
+        // plan for the later moments would not include these machines.
         if points.iter().any(|point| point.price_milli > 0) {
             return self.plan(how, moments);
         }

@@ -1,12 +1,12 @@
-//! Converts a master's answers to the v1 calls `GET_STATE`, `GET_AGENTS`, `GET_TASKS`,
-//! `GET_EXECUTORS` and `GET_FRAMEWORKS` to the form of its pages.
+//! Converts a master's responses to the v1 calls `GET_STATE`, `GET_AGENTS`, `GET_TASKS`,
+//! `GET_EXECUTORS` and `GET_FRAMEWORKS` to the structures used for `/state` and `/slaves`.
 
 use super::pages::{Agent, ExecutorPage, Flat, Framework, Item, Label, TaskPage, Text};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// The answers so far. `GET_STATE` contains the four others, under the same keys.
+/// The responses read so far. A `GET_STATE` response contains the other four, under the same keys.
 #[derive(Debug, Default, Deserialize)]
 #[serde(bound(deserialize = "'de: 'a"))]
 pub(super) struct Calls<'a> {
@@ -96,7 +96,8 @@ impl<'a> Calls<'a> {
                 attributes: info.attributes.iter().filter_map(attribute).collect(),
                 domain: info.domain,
                 used_resources: Flat::sum(&agent.allocated_resources),
-                // Each item names its reservation, so they need not be listed by role.
+                // Put all resources into this one list, reserved or not. Each item names its own
+                // reservation, so they need not be grouped by role.
                 unreserved_resources_full: Some(agent.total_resources),
                 used_resources_full: Some(agent.allocated_resources),
                 ..Agent::default()

@@ -11,7 +11,7 @@ const PODS_PER_NODE: i64 = 110;
 /// The cluster manager that an input comes from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Platform {
-    /// Tepui or Mesos, and lists that do not tell.
+    /// Tepui or Mesos. Also used for plain lists, which do not name a platform.
     #[default]
     Tepui,
     /// The resource `ports` stands for a node's limit of pods: each pod takes one. The constraints
@@ -24,7 +24,7 @@ pub enum Platform {
 }
 
 impl Platform {
-    /// Gives a new machine what every machine of the platform has.
+    /// Adds the platform's defaults to a new machine, such as the pod limit on Kubernetes.
     pub fn equip(self, machine: &mut Machine) {
         if self == Platform::Kubernetes && machine.capacity.ports == 0 {
             machine.capacity.ports = PODS_PER_NODE;
@@ -47,7 +47,8 @@ impl Platform {
 /// The rule in [`Unmodelled`] for apps without a definition.
 pub const UNKNOWN_RULES: &str = "the unknown constraints, ports and volumes of apps";
 
-/// Rules of the input that the planner does not obey: for each, the number of tasks by application.
+/// The placement rules in the input that the planner does not model. Maps each rule to the number
+/// of affected tasks of each application.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Unmodelled(pub BTreeMap<String, BTreeMap<String, usize>>);
 
@@ -101,17 +102,19 @@ pub struct Given {
     pub warnings: Vec<String>,
     /// Resources are in use, but the input does not list tasks. Only what is free is known.
     pub lacks_tasks: bool,
-    /// Rules that no answer obeys.
+    /// The placement rules in the input that the planner ignores.
     pub unmodelled: Unmodelled,
     /// Where the input comes from.
     pub platform: Platform,
-    /// Set for a cluster with apps whose rules the input has.
+    /// The export of a Tepui cluster, which includes the placement rules of its apps. `None` for
+    /// other inputs.
     pub export: Option<super::Exported>,
 }
 
 impl Given {
-    /// What a user's shape asks for on this platform. A new pod counts towards the limit of its
-    /// node and tolerates no taint, unless it is an instance of an application that runs already.
+    /// Adapts a shape that the user gave to this platform. On Kubernetes, a new pod counts towards
+    /// its node's pod limit. It also tolerates no taint, unless it is an instance of an application
+    /// that already runs.
     #[must_use]
     pub fn adapted(&self, wanted: &Wanted) -> Wanted {
         let mut wanted = wanted.clone();
@@ -121,10 +124,13 @@ impl Given {
         wanted.shape.ports = 1;
         let all = &self.snapshot.constraints;
         let has_own = !wanted.constraints.is_empty();
-        // Without a name and constraints of its own, it has the usual ones already.
+        // Add the default constraints for new pods, which are stored under the empty name. That is
+        // not needed if the shape has no constraints of its own and its application, or the empty
+        // name, already has an entry.
         if has_own || !all.contains_key(&wanted.application) {
             for usual in all.get("").into_iter().flatten() {
-                // A constraint of the user's on the same attribute is a toleration.
+                // Skip a default if the user gave a constraint on the same attribute, such as
+                // `taints`. The user's constraint then acts as a toleration.
                 if wanted
                     .constraints
                     .iter()
@@ -137,7 +143,8 @@ impl Given {
         wanted
     }
 
-    /// Notes that a master's pages do not have the rules of the apps among the running tasks.
+    /// Records that the placement rules of the running apps are unknown, because endpoints such as
+    /// `/state` do not include them.
     pub fn note_unknown_apps(&mut self) {
         for task in self.snapshot.tasks() {
             if tepui_formats::TaskIdParts::is_of_app(&task.name) {

@@ -6,15 +6,15 @@ use super::state::Pages;
 use crate::PlanError;
 use tepui_export::Export;
 
-/// Requests a page from a master. The arguments are the addresses of the masters and the path of
-/// the page. The result is the body of the response.
+/// Fetches an HTTP endpoint from a master. The arguments are the addresses of the masters and the
+/// endpoint's path. The result is the body of the response.
 pub type Ask<'a> = &'a dyn Fn(&str, &str) -> Result<Vec<u8>, String>;
 
 /// The pages to request. `/roles` has weights and quota.
 const PAGES: [&str; 3] = ["/state", "/slaves", "/roles"];
 
-/// Reads the state of a cluster from one of its masters. If it has apps, their rules come from its
-/// export. A master of 0.2.0 has none, and neither has one of Mesos.
+/// Reads the state of a cluster from one of its masters. If the cluster runs apps, their placement
+/// rules are read from the master's export. Masters of Tepui 0.2.0 and of Mesos provide no export.
 ///
 /// # Errors
 /// If no master answers, or a response is invalid.
@@ -31,7 +31,7 @@ pub fn read_master(masters: &str, ask: Ask<'_>) -> Result<Given, PlanError> {
     let mut given = pages.given()?;
     match export(masters, ask) {
         Some(export) if export.frameworks.iter().any(|one| one.apps().is_some()) => {
-            // Only the pages have the labels of tasks.
+            // Pass the snapshot from `/state` too, because the export lacks the labels of tasks.
             read_export(export, &given.snapshot)
         }
         Some(_) => Ok(given),

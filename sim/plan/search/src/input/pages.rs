@@ -1,5 +1,6 @@
-//! The parts of a master's pages that the planner uses. All other parts are skipped without being
-//! stored: they are most of a large cluster's `/state`.
+//! The fields that the planner uses from a master's pages, which are the JSON responses of
+//! `/state`, `/slaves` and `/roles`. All other fields are skipped without being stored: they make
+//! up most of a large cluster's `/state`.
 
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -134,7 +135,9 @@ impl Agent<'_> {
         let mut all = BTreeMap::from_iter(all.map(|(name, value)| (name.clone(), text(value))));
         for part in ["region", "zone"] {
             if let Some(name) = self.domain["fault_domain"][part]["name"].as_str() {
-                // A constraint on `@zone` finds `zone`, unless there is one with its exact name.
+                // Store the fault domain as the attributes `region` and `zone`; a constraint on
+                // `@zone` falls back to `zone`. If the agent already has such an attribute, use the
+                // name with `@`, which takes precedence.
                 let mark = if all.contains_key(part) { "@" } else { "" };
                 all.insert(format!("{mark}{part}"), name.to_owned());
             }
@@ -173,7 +176,8 @@ impl Flat<'_> {
             mem: whole(Dimension::Memory),
             disk: whole(Dimension::Disk),
             gpus: whole(Dimension::Gpu),
-            // Only the number of ports is used.
+            // Make up a range of the right length, because the planner only uses the number of
+            // ports.
             ports: Some(Text(format!("[1-{}]", whole(Dimension::Ports)).into())),
             others: items
                 .iter()
@@ -220,7 +224,8 @@ pub(super) struct Item<'a> {
     ranges: Option<Ranges>,
     #[serde(borrow, default)]
     reservations: Vec<Reservation<'a>>,
-    /// Before Mesos 1.4, the only mark of a reservation.
+    /// The role for which the resource is reserved. Before Mesos 1.4, this field is the only sign
+    /// of a reservation.
     #[serde(borrow)]
     role: Option<Text<'a>>,
     #[serde(borrow)]

@@ -14,7 +14,7 @@ pub fn split_unit(text: &str) -> (&str, &str, &str) {
     }
 }
 
-/// How many MiB a unit has. GB is read as GiB, because memory is sold in GiB.
+/// The number of MiB in one `unit`. GB is read as GiB, because memory is sold in GiB.
 pub(super) fn mib_in(unit: &str) -> Option<f64> {
     let power = match &*unit.to_ascii_lowercase() {
         "bytes" => -2,
@@ -27,7 +27,7 @@ pub(super) fn mib_in(unit: &str) -> Option<f64> {
     Some(1024.0_f64.powi(power))
 }
 
-/// How many thousandths of a cpu a unit has.
+/// The number of thousandths of a cpu in one `unit`.
 pub(super) fn milli_in(unit: &str) -> Option<f64> {
     match unit.to_ascii_lowercase().trim_end_matches('s') {
         "cpu" | "vcpu" | "core" | "vcore" | "thread" => Some(1e3),

@@ -139,7 +139,8 @@ impl<'a> Pages<'a> {
     }
 }
 
-/// The tasks that use resources, by the index of their agent, and their other resources.
+/// Returns the active tasks, grouped by the index of their agent, and the resources that they use
+/// but the planner does not model.
 fn tasks_by_agent(
     frameworks: &[Framework<'_>],
     agents: &[Agent<'_>],
@@ -181,7 +182,8 @@ fn tasks_by_agent(
     (by_agent, others)
 }
 
-/// What is in use on an agent beyond its tasks, as one more task.
+/// A placeholder task for the resources that are in use on an agent beyond its listed tasks, if
+/// there are any.
 fn unnamed(agent: &Agent<'_>, tasks: &[Task]) -> Option<Task> {
     let mut rest = down(&agent.used_resources.exact());
     for task in tasks {
@@ -190,7 +192,8 @@ fn unnamed(agent: &Agent<'_>, tasks: &[Task]) -> Option<Task> {
     for resource in Dimension::ALL {
         rest[resource] = rest[resource].max(0) * (1000 / resource.units());
     }
-    // Disk and ports alone are left by volumes and rounding. Nothing runs without cpus or memory.
+    // Create the placeholder only if cpus or memory are unaccounted for, since nothing runs without
+    // them. A remainder of only disk or ports comes from volumes or rounding.
     let runs = rest[Dimension::Cpu] > 0 || rest[Dimension::Memory] > 0;
     runs.then(|| Task {
         name: format!("in use on {}", agent.hostname.0),
@@ -347,8 +350,8 @@ pub(super) struct Left {
 }
 
 impl Left {
-    /// Gives a machine its resources, and returns its tasks on it. Its capacity is the sum of the
-    /// free resources and of those that the tasks request.
+    /// Sets a machine's capacity and reservations, and returns its tasks as running on it. The
+    /// capacity is the sum of the free resources and of the tasks' requests.
     pub(super) fn fill(
         self,
         machine: &mut Machine,

@@ -22,13 +22,13 @@ pub struct Wanted {
     pub shape: Shape,
     /// The names of the accepted GPU models, `A|B`; empty for any.
     pub models: String,
-    /// The role of the tasks. If empty, the tasks get the role that the command uses for all
-    /// others.
+    /// The role of the tasks. If empty, the caller's default role applies, such as the value of
+    /// `--role` in `plan fit`.
     pub role: Arc<str>,
     /// The application of which the tasks are instances; empty if there is none.
     pub application: Arc<str>,
-    /// The constraints of the application. If empty, the constraints that the application has
-    /// already apply.
+    /// The constraints of the application. If empty, the application keeps the constraints that it
+    /// already has in the cluster.
     pub constraints: Vec<Constraint>,
     /// How many tasks are wanted; `None` for as many as fit.
     pub count: Option<i64>,
@@ -92,7 +92,8 @@ impl Wanted {
         let amounts = amounts.iter().filter(|(_, amount)| *amount > 0.0);
         let mut parts: Vec<String> = amounts.map(|(name, n)| format!("{name}={n}")).collect();
         if is_small {
-            // Without a unit, the parser would reject such a small value.
+            // Write the unit explicitly: the parser rejects such a small number without a unit,
+            // because the user may have meant GiB.
             parts.push(format!("mem={}MB", shape.memory_mib));
         }
         if !self.models.is_empty() {
@@ -184,7 +185,7 @@ impl Wanted {
     }
 }
 
-/// Translates the names that Kubernetes has for resources.
+/// Translates a Kubernetes resource name to the planner's name for it.
 fn usual(name: &str) -> &str {
     match name {
         "cpu" => "cpus",

@@ -14,7 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use tepui_core::placement::{Free, Models, Shape, WHOLE_GPU_MILLI};
 
-/// The most thresholds at which a quantity is rounded. If there are more, they are chosen evenly.
+/// The maximum number of rounding thresholds to try for one quantity. If there are more candidates,
+/// an evenly spaced subset is used.
 const THRESHOLDS_MAX: usize = 24;
 
 /// The resource by which a [`Scale`] weighs tasks and machines.
@@ -248,8 +249,8 @@ pub fn scales(tasks: &BTreeMap<Shape, usize>, rooms: &[Free]) -> Vec<Scale> {
 }
 
 fn roundings(sizes: &BTreeSet<i64>, full: i64) -> impl Iterator<Item = Rounding> {
-    // No other thresholds are needed: at each of these, one more size begins to count as small or
-    // as large.
+    // Only these thresholds matter: at each of them, one more task size starts to count as small or
+    // as large. Thresholds in between give the same weights.
     let as_small = sizes.iter().copied();
     let as_large = sizes.iter().map(|size| full - size + 1);
     let small: BTreeSet<i64> = as_small

@@ -1,10 +1,10 @@
 //! Finds places for tasks on machines that are nearly full.
 //!
-//! A task that fits nowhere pushes others aside, and these may push others in turn (ejection
-//! chains: Glover 1996). In [`Crowd::settle`] they move first, so each step heeds all rules and the
-//! steps can be made one after another. In [`place_all`] only the final places count, so they wait
-//! for a later turn. [`Crowd::fit`] tries all ways to place a few tasks while all others stay, and
-//! so can prove that there is none.
+//! A task that fits nowhere displaces other tasks, which may displace others in turn (ejection
+//! chains: Glover 1996). In [`Crowd::settle`], displaced tasks are moved first, so every step obeys
+//! all rules, and the steps can be carried out in order. In [`place_all`], only the final placement
+//! matters, so displaced tasks are placed again in a later turn. [`Crowd::fit`] tries all
+//! placements of a few tasks while all others stay in place, so it can prove that none exists.
 
 mod aside;
 
@@ -18,7 +18,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use tepui_core::placement::{Amounts, Devices, Free, Shape};
 
-/// How many ways to push others aside are tried for a task, by how deep the chain may still go.
+/// How many sets of tasks to displace are tried for one task, indexed by the remaining depth of the
+/// chain.
 const WAYS: [usize; 4] = [0, 24, 12, 8];
 
 /// How many orders of the tasks are tried.
@@ -43,7 +44,7 @@ pub struct Step {
 struct Kind {
     tenant: Tenant,
     size: i64,
-    /// How many times its size it costs to push such a task aside.
+    /// The cost of displacing a task of this kind, as a multiple of its size.
     weight: i64,
 }
 
@@ -54,7 +55,7 @@ pub struct Crowd {
     pub open: Vec<bool>,
     /// Whether each task may be pushed aside.
     pub loose: Vec<bool>,
-    /// How often others may still be pushed aside.
+    /// The remaining number of times that the search may displace tasks.
     pub effort: usize,
     free: Vec<Free>,
     rules: Rules,
@@ -62,22 +63,25 @@ pub struct Crowd {
     kind_of: Vec<usize>,
     at: Vec<Option<Place>>,
     on: Vec<Vec<usize>>,
-    /// The size of what is free on each machine. Most machines are ruled out by this alone.
+    /// The free resources of each machine, combined into one number like the size of a task.
+    /// Comparing sizes rules out most machines quickly.
     room: Vec<i64>,
-    /// The actual placement of each running task, if the number of `moves` is limited.
+    /// Where each running task runs in the real cluster, before any move. Only set if the number of
+    /// `moves` is limited.
     home: Vec<Option<Place>>,
     moves: usize,
     /// How often [`place_all`] pushed tasks off each machine. Among equal costs, the least
     /// disturbed machine comes first: otherwise two tasks could take turns forever.
     disturbed: Vec<u32>,
-    /// By resource: the value of one unit. A resource of the whole cluster is worth the same as any
-    /// other.
+    /// The value of one unit of each resource, for computing sizes. It is scaled so that the
+    /// cluster's total of each resource has the same value.
     worth: [f64; 5],
     steps: Vec<Step>,
 }
 
 impl Crowd {
-    /// The running tasks of a snapshot, followed by the waiting ones. No task may be pushed aside.
+    /// Creates a crowd with the running tasks of a snapshot, followed by the `waiting` tasks.
+    /// Initially, no task may be displaced.
     #[must_use]
     pub fn new(snapshot: &Snapshot, waiting: &[Task]) -> Crowd {
         let machines = snapshot.machines.iter();
@@ -93,7 +97,8 @@ impl Crowd {
         Crowd::of(snapshot.free(), (rules, tenants), (kind_of, at), &total)
     }
 
-    /// `free` and `rules` must count the tasks that have a place. Sizes are parts of `total`.
+    /// Creates a crowd from its parts. `free` and `rules` must already account for the placed
+    /// tasks. The sizes of tasks are measured relative to `total`.
     fn of(
         free: Vec<Free>,
         (rules, tenants): (Rules, Vec<Tenant>),
@@ -200,7 +205,8 @@ impl Crowd {
     pub fn try_go(&mut self, task: usize, machine: usize) -> bool {
         let shape = self.shape(task);
         let free = &self.free[machine];
-        // To use other GPUs of the same machine would not be a move.
+        // A task that returns to its original machine must get its original GPUs, because switching
+        // GPUs within a machine is not a possible move.
         let home = self.home[task].filter(|(home, _)| *home == machine);
         let (_, devices) = home.unwrap_or((machine, free.usual_devices(shape)));
         let mut gpus = free.devices().iter().enumerate();
@@ -222,7 +228,7 @@ impl Crowd {
         &self.kinds[self.kind_of[task]]
     }
 
-    /// Whether a constraint keeps a task, which is about to leave its machine, off another one.
+    /// Whether a constraint forbids moving a task from its current machine to `machine`.
     fn waits(&self, task: usize, machine: usize) -> bool {
         (self.rules).waits_to_move(machine, &self.kind(task).tenant, self.machine_of(task))
     }
@@ -234,7 +240,8 @@ impl Crowd {
             && self.machine_of(task) != Some(machine)
     }
 
-    /// The first machine with the least free on which a task may start, except for its home.
+    /// The best fit for a task: the machine with the least free capacity on which it may start. The
+    /// first one wins a tie. The task's original machine is excluded.
     fn tightest(&self, task: usize) -> Option<usize> {
         let size = self.kind(task).size;
         let home = self.home[task].map(|home| home.0);
@@ -248,9 +255,9 @@ impl Crowd {
         found
     }
 
-    /// Starts or moves a task where the least is free. If it fits nowhere, others are pushed aside,
-    /// in chains of at most `depth`, while the budget lasts. Returns whether there is a place; if
-    /// not, nothing changes.
+    /// Starts or moves a task on the machine with the least free capacity that fits it. If it fits
+    /// nowhere, displaces other tasks, in chains of at most `depth`, while the budget lasts.
+    /// Returns whether the task was placed; on failure, nothing changes.
     pub fn settle(&mut self, task: usize, depth: usize, budget: &Budget) -> bool {
         if self.home[task].is_some_and(|(home, _)| self.try_go(task, home)) {
             return true;
@@ -276,8 +283,9 @@ impl Crowd {
         false
     }
 
-    /// Places waiting tasks in several orders, and keeps the result with the fewest that still
-    /// wait. Returns these. `effort` applies to each order.
+    /// Tries to place the waiting tasks in several orders, and keeps the result that leaves the
+    /// fewest unplaced. Returns the unplaced tasks. The limit `effort` applies to each order
+    /// separately.
     pub fn settle_all(
         &mut self,
         tasks: &[usize],
@@ -306,7 +314,7 @@ impl Crowd {
         left
     }
 
-    /// Places tasks in this order, until no more fit. Returns the others.
+    /// Places tasks in this order until no more fit. Returns the tasks that remain unplaced.
     pub fn settle_each(&mut self, order: &[usize], depth: usize, budget: &Budget) -> Vec<usize> {
         let mut left = order.to_vec();
         loop {
@@ -320,15 +328,16 @@ impl Crowd {
                 }
                 waits
             });
-            // A new instance may make groups even, and so allow others.
+            // Repeat as long as a pass places any task: a new instance may even out the groups of a
+            // `GROUP_BY` constraint, which then allows tasks that it forbade before.
             if left.len() == before || left.is_empty() {
                 return left;
             }
         }
     }
 
-    /// Whether all these waiting tasks fit while all others stay where they are. `None` if that is
-    /// unknown after so many `steps`. Nothing changes.
+    /// Whether all these waiting tasks can be placed without moving any other task. Returns `None`
+    /// if the search runs out of `steps` before it knows. The placement is not kept.
     pub fn fit(&mut self, tasks: &[usize], steps: &mut usize) -> Option<bool> {
         self.fit_from(tasks, &mut BTreeMap::new(), steps)
     }
@@ -386,8 +395,8 @@ impl Crowd {
         result
     }
 
-    /// Whether a task of the same application but of another kind is among these. It may change
-    /// what constraints allow.
+    /// Whether `tasks` contains a task of the same application as `kind`, but of another kind.
+    /// Placing such a task may change what the application's constraints allow.
     fn has_relatives(&self, kind: usize, tasks: &[usize]) -> bool {
         let tenant = &self.kinds[kind].tenant;
         let mut others = tasks.iter().map(|task| self.kind_of[*task]);

@@ -22,8 +22,8 @@ pub struct Item<'a> {
     pub tenant: &'a Tenant,
     /// The value of each task. It must depend only on the resources that the task requests.
     pub worth: i64,
-    /// The index in `stocks` of the number of tasks that are left. Several items may share one
-    /// number.
+    /// The index of the entry in `stocks` that holds how many such tasks may still be added.
+    /// Several items may share an entry.
     pub stock: usize,
 }
 
@@ -42,7 +42,7 @@ struct Rest {
     /// The highest value for one unit of each resource. Infinite if an item does not request the
     /// resource.
     per_unit: [f64; 5],
-    /// The value of all tasks that are left of these items.
+    /// The total value of all tasks of these items that may still be added.
     all: i64,
     /// The values of these items are multiples of this number.
     step: i64,
@@ -138,7 +138,7 @@ impl Rest {
             .iter()
             .zip(free)
             .map(|(per_unit, free)| match free {
-                // Zero times infinity is not a number, so it is handled here.
+                // Handle this case separately, because zero times infinity is NaN.
                 0 if per_unit.is_infinite() => f64::INFINITY,
                 free => per_unit * free as f64,
             });

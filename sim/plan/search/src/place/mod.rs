@@ -19,8 +19,8 @@ pub use tournament::{NOWHERE, Tournament};
 
 use tepui_core::placement::Policy;
 
-/// The policies to try if the user names none. Commands that place the tasks only once use the
-/// first, and the others only if some tasks have no place.
+/// The policies to try if the user names none. Commands that need a single placement use the first
+/// policy, and try the others only if it leaves tasks unplaced.
 #[must_use]
 pub fn usual_policies(has_gpus: bool) -> Vec<Policy> {
     let mut policies = vec![

@@ -10,8 +10,8 @@ use tepui_core::rng::SplitMix64;
 /// How many machines the policy `Random` draws before it checks all of them.
 const DRAWS_MAX: usize = 32;
 
-/// The most machines in all trees together; each takes up to 32 bytes. For further shapes, all
-/// machines are scored each time.
+/// The maximum total number of leaves in all tournament trees, at up to 32 bytes each. Shapes
+/// beyond that limit get no tree, so all machines are scored for each of their tasks.
 const LEAVES_MAX: usize = 4_000_000;
 
 /// The machine and the GPUs of a task.
@@ -29,16 +29,16 @@ pub struct Placer<'a> {
     policy: Policy,
     measure: &'a Measure,
     pub(super) rules: Rules,
-    /// The tenant of each shape.
+    /// For each shape, the rules that apply to its tasks.
     pub(super) tenants: Vec<Tenant>,
     /// The free resources of each machine. Among machines with equal scores, the first one in this
     /// order gets the task.
     free: Vec<Free>,
     fragments: Vec<i64>,
     fragment: i64,
-    /// The best machine for each shape, computed when the first task of the shape arrives.
-    /// Constraints and limits do not count in a tree, so applications can share it: the key is the
-    /// shape and the reservations that it may use.
+    /// A tournament tree that tracks the best machine for a shape. It is built when the first task
+    /// of the shape arrives. Trees ignore constraints and limits, so applications can share them:
+    /// the key is only the shape and the reservations that the task may use.
     trees: BTreeMap<(Shape, Vec<u32>), Tournament>,
     /// Whether each machine accepts no tasks.
     pub(super) closed: Vec<bool>,
@@ -123,7 +123,8 @@ impl<'a> Placer<'a> {
         self.tenants[shape].shape()
     }
 
-    /// Whether something other than used resources keeps tasks of a shape off a machine now.
+    /// Whether a rule, rather than a lack of free resources, currently keeps tasks of a shape off a
+    /// machine.
     #[must_use]
     pub fn is_forbidden(&self, shape: usize, place: usize) -> bool {
         let asked = self.shape(shape);

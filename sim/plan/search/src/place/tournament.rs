@@ -12,7 +12,8 @@ pub struct Tournament {
     /// begin at `leaves`.
     best: Vec<i64>,
     leaves: usize,
-    /// How many changes were processed; `usize::MAX` before the first update.
+    /// How many entries of the list of changed machines this tree has processed; `usize::MAX`
+    /// before the first update.
     seen: usize,
 }
 

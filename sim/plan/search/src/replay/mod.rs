@@ -86,8 +86,8 @@ pub struct Replayed {
     pub loads: BTreeMap<u32, AtLoad>,
 }
 
-/// How many percent `part` is of `whole`, rounded to the nearest integer, and halves to the even
-/// one.
+/// `part` as a percentage of `whole`, rounded to the nearest integer. Ties are rounded to the even
+/// integer.
 fn percent(part: i64, whole: i64) -> u32 {
     let quotient = 100 * part / whole;
     let rest = 100 * part % whole;
@@ -103,7 +103,7 @@ fn hundredths(value: f64) -> f64 {
 /// The statistics collected during a replay.
 #[derive(Default)]
 struct Tally {
-    /// See [`Measure::count`].
+    /// The scale factor of fragmentation values; see [`Measure::count`].
     count: f64,
     /// The GPUs of the whole cluster, in thousandths.
     capacity: i64,
@@ -230,7 +230,7 @@ pub fn replay_offers(
     Ok(tally.replayed(ReplayPolicy::Drf, order, fragment))
 }
 
-/// Makes one framework for each application of each role. Returns the role of each framework, and
+/// Creates one framework for each application of each role. Returns the role of each framework, and
 /// the framework of each task.
 fn frameworks(workload: &Workload) -> Result<(Vec<Role>, Vec<usize>), PlanError> {
     let key = |task: &Task| (task.role.clone(), task.application.clone());

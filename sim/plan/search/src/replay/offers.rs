@@ -23,8 +23,8 @@ use tepui_core::resources::{Resources, Role};
 use tepui_core::rng::SplitMix64;
 use tepui_core::time::Time;
 
-/// The filter for declined resources. It is longer than any plan, so they are not offered again
-/// until the framework revives its offers.
+/// The refusal period for declined resources. It is longer than any replay, so they are not offered
+/// again until the framework revives its offers.
 const FOR_GOOD: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
 /// How many tasks a framework launches on one offer.
@@ -62,7 +62,7 @@ pub struct Offers<'a> {
     shapes: &'a [Shape],
     asked: Vec<Resources>,
     free: Vec<Free>,
-    /// A waiting task is the index of its shape.
+    /// The frameworks. Each waiting task is represented by the index of its shape.
     frameworks: Frameworks<usize>,
     random: SplitMix64,
     now: Time,

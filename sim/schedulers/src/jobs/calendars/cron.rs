@@ -12,7 +12,7 @@ const MONTHS: [&str; 12] = [
 ];
 const WEEKDAYS: [&str; 7] = ["SUN", "mon", "Tue", "WED", "THU", "FRI", "SAT"];
 
-/// Each short form, and the line that it stands for.
+/// The cron shorthands, each with the five fields that it stands for.
 const SHORT_FORMS: [(&str, [&str; 5]); 7] = [
     ("@hourly", ["0", "*", "*", "*", "*"]),
     ("@daily", ["0", "0", "*", "*", "*"]),
@@ -86,7 +86,7 @@ fn draw_fields(rng: &mut Rng) -> [Field; 5] {
             *field = Field::plain("*");
         }
     }
-    // Keep a day that every month has, or the cron line might never match.
+    // Include a day that exists in every month, or the cron line might never match.
     if fields[2].values.first() > Some(&28) {
         fields[3] = Field::plain("*");
     }

@@ -52,7 +52,8 @@ impl Date {
         (self.midnight() / DAY + 4) % 7
     }
 
-    /// Adds `count` months. A day that the target month lacks becomes its last day.
+    /// Adds `count` months. If the day does not exist in the target month, the result is the last
+    /// day of that month.
     pub fn months_later(self, count: i64) -> Date {
         let months = self.months + count;
         let day = self.day.min(length_of(months));

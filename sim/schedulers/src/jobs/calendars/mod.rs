@@ -23,7 +23,7 @@ use tepui_jobs::{
 
 const CALENDAR: &str = "jobs.due-times-follow-the-calendar";
 
-/// The time until which the modelled zone offsets are correct.
+/// The time zone offsets in this model are correct only until this time.
 const HORIZON: i64 = NEW_YEAR + 420 * DAY;
 /// The approximate maximum length of a list of scheduled times.
 const LISTED_MAX: usize = 3_000;
@@ -36,8 +36,8 @@ struct Listing {
     count: Option<u64>,
 }
 
-/// A scheduler with one disabled job, which gives each scheduled time a result as soon as it has
-/// come.
+/// A scheduler with one disabled job. Because the job is disabled, the scheduler records a result
+/// for each scheduled time as soon as it is due.
 struct Bench {
     jobs: Jobs,
     entries: Entries,
@@ -80,7 +80,7 @@ fn same<T: PartialEq + Debug>(what: &str, shown: &T, right: &T) -> Result<(), St
     Err(format!("{what}: found {shown:?}, but expected {right:?}"))
 }
 
-/// An ISO 8601 repeat that starts at or soon after `posted`.
+/// Draws an ISO 8601 repeating interval that starts at or soon after `posted`.
 fn repeat(rng: &mut Rng, zone: Zone, posted: i64) -> Listing {
     // Each entry is a period as a string, and as months, days and milliseconds.
     let (period, months, days, millis) = *pick(
@@ -182,8 +182,8 @@ fn follow(rng: &mut Rng, listing: &Listing, zone: Zone, posted: i64) -> Result<(
     Ok(())
 }
 
-/// Checks a daily job that a build with different time zone rules has stored. To simulate that, the
-/// state of a job in Kolkata is combined with the definition of a job in another zone.
+/// Checks a daily job that was stored by a build with different time zone rules. To simulate that,
+/// the stored state of a job in Kolkata is combined with the definition of a job in another zone.
 fn check_changed_rules(rng: &mut Rng) -> Result<(), Broken> {
     let text = *pick(rng, &["0 9 * * *", "R/2026-01-01T09:00:00/P1D"]);
     let zones = [("Asia/Dhaka", 6 * HOUR), ("Asia/Karachi", 5 * HOUR)];
@@ -211,7 +211,8 @@ fn check_changed_rules(rng: &mut Rng) -> Result<(), Broken> {
             )
         },
     )?;
-    // A moved time is stored with its version, so that an older leader keeps it.
+    // If newer time zone rules have moved the next scheduled time, it is stored with the version of
+    // these rules, so that a leader with older rules does not move it back.
     let stored = &bench.entries["state/job"];
     let has_version = position_of(stored, version).is_some();
     require(has_version == is_stored_newer, CALENDAR, || {

@@ -41,7 +41,7 @@ const SCHEDULES: [(&str, bool); 27] = [
     ("0 0 30 2 *", false),
 ];
 
-/// Each name of a zone, and its offset in January in minutes if it is valid.
+/// Time zone names, each with its January offset in minutes, or `None` if the name is invalid.
 const ZONES: [(&str, Option<i64>); 12] = [
     ("GMT+8", Some(480)),
     ("GMT+08:00", Some(480)),
@@ -57,7 +57,7 @@ const ZONES: [(&str, Option<i64>); 12] = [
     ("Mars/Olympus", None),
 ];
 
-/// Each duration, and its milliseconds if it is valid.
+/// Duration strings, each with its value in milliseconds, or `None` if the string is invalid.
 const DURATIONS: [(&str, Option<u64>); 6] = [
     (" PT1H2M3.5S ", Some(3_723_500)),
     ("P1W1DT1S", Some(691_201_000)),
@@ -76,7 +76,8 @@ fn check_examples(rng: &mut Rng) -> Result<(), String> {
     let (text, is_valid) = *pick(rng, &SCHEDULES);
     same(text, &Schedule::parse(text, "").is_ok(), &is_valid)?;
 
-    // With a zone, the start is a local time there, whatever offset it has.
+    // If the job has a time zone, the start is read as a local time in that zone, and any offset in
+    // the string is ignored.
     let (zone, offset) = *pick(rng, &ZONES);
     let schedule = Schedule::parse("R/2026-01-02T00:00:00Z/P1D", zone).ok();
     let calendar = schedule.map(|schedule| Calendar::new(&schedule, Wall(NEW_YEAR)));
@@ -96,7 +97,7 @@ fn check_examples(rng: &mut Rng) -> Result<(), String> {
     same(invalid, &JobName::new(invalid).is_ok(), &false)
 }
 
-/// Writes a time of 2026 in one of the forms of ISO 8601 and Joda-Time.
+/// Checks the parsing of a time in 2026, written in one of the formats of ISO 8601 and Joda-Time.
 fn check_time(rng: &mut Rng) -> Result<(), String> {
     let mut below = |bound| rng.below(bound).cast_signed();
     let days = below(365);
@@ -107,7 +108,7 @@ fn check_time(rng: &mut Rng) -> Result<(), String> {
     let year = date.year();
     let month = date.month();
     let day = date.day;
-    // The first week of 2026 begins three days before the year.
+    // ISO week 1 of 2026 begins three days before 1 January.
     let week = (days + 3) / 7 + 1;
     let weekday = (days + 3) % 7 + 1;
     let dates = [

@@ -16,10 +16,10 @@ const EARLY: &str = "jobs.nothing-is-early";
 const LATE: &str = "jobs.nothing-is-late";
 
 const KILL_REPEATED_WITHIN: Duration = Duration::from_secs(60);
-/// An upper bound on the pause that the scheduler keeps between two `REVIVE` calls.
+/// An upper bound on the delay that the scheduler inserts between two `REVIVE` calls.
 const REVIVED_WITHIN: Duration = Duration::from_millis(10);
 
-/// A run that waits for an offer, with everything that decides whether it fits one.
+/// A run that is waiting for an offer, with all properties that decide whether it fits an offer.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Wish {
     name: JobName,
@@ -29,13 +29,14 @@ struct Wish {
     counted_tasks: usize,
 }
 
-/// What the master has received in the current subscription.
+/// The master's state, as derived from the scheduler's calls in the current subscription.
 #[derive(Debug, Default)]
 pub(super) struct Master {
-    /// When each task that must stop was last sent a kill.
+    /// For each task that must stop, when the scheduler last sent a kill.
     killed_at: BTreeMap<TaskId, Time>,
     is_suppressed: bool,
-    /// Whether the master would offer the resources that were declined.
+    /// Whether the scheduler has revived offers, so that the master would offer declined resources
+    /// again.
     is_revived: bool,
     /// The runs that did not fit the latest offers.
     unmet: BTreeSet<Wish>,
@@ -61,7 +62,8 @@ impl Lockstep {
         wishes
     }
 
-    /// Call this after the launches of an offer, and before [`Self::check_calls`].
+    /// Records that the scheduler has answered the offers. Call this after the resulting launches,
+    /// and before [`Self::check_calls`].
     pub(super) fn on_offers_answered(&mut self) {
         self.master.is_revived = false;
         self.master.unmet = self.wishes();
@@ -96,7 +98,8 @@ impl Lockstep {
         Ok(())
     }
 
-    /// Call this when the scheduler has nothing left to do at the current time.
+    /// Checks that the scheduler has sent all required calls. Call this when it has nothing left to
+    /// do at the current time.
     pub(super) fn check_that_no_call_is_missing(&mut self) -> Result<(), Broken> {
         if self.reference.shared.subscribed_at.is_none() {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Compares everything that users can read from the scheduler with the reference.
+//! Compares all user-visible state of the scheduler with the reference model.
 
 use super::{Lockstep, RULES};
 use crate::jobs::reference::{JobModel, NO_OFFER, OpenRun, Plan};
@@ -35,8 +35,9 @@ pub(super) fn is_in_step(model: &JobModel, status: &JobStatus) -> bool {
     status.next_run() == model.next_due().map(Wall) && ids.eq(model.runs.iter().map(|run| run.id))
 }
 
-/// The record with its explanation of a missing offer blanked out. The scheduler must have provided
-/// an explanation.
+/// Returns the record without the text that explains a missing offer, because the reference does
+/// not model that text. An empty text is replaced by a marker, so that the comparison fails if the
+/// scheduler gave no explanation.
 fn plain(record: &Record) -> Record {
     let mut record = record.clone();
     if let Outcome::Missed(Missed::NoOffer(text)) = &record.outcome {
@@ -156,8 +157,8 @@ fn compare_schedule(model: &JobModel, status: &JobStatus) -> Result<(), Broken> 
     same(name, "`used up`", &status.is_used_up(), &is_used_up(model))
 }
 
-/// Checks that a run that was missed because of a secret is stored with the message that was shown
-/// while it waited.
+/// Checks that a run that was missed because of a missing secret is stored with the same message
+/// that was shown while it waited.
 pub(super) fn check_sentences(
     shown: &BTreeMap<JobName, String>,
     outputs: &[Output],
@@ -200,7 +201,7 @@ impl Lockstep {
                 *record = Arc::new(plain(record));
             }
         }
-        // Outputs are only ordered within each job.
+        // The order of outputs is defined only within each job, so sort both lists by job.
         let mut right = std::mem::take(&mut self.reference.shared.outputs);
         shown.sort_by_key(job_of);
         right.sort_by_key(job_of);

@@ -17,7 +17,7 @@ pub(super) const SECRETS: [&str; 2] = ["key", "login"];
 /// The maximum length of a command, an argument or a variable's value.
 const TEXT_MAX: usize = 127 * 1024;
 
-/// Draws one field, or a few that belong together.
+/// A function that sets one field of a job, or a few related fields, to random values.
 pub(super) type Feature = fn(&mut Rng, &mut Job);
 
 fn seconds(rng: &mut Rng, choices: &[u64]) -> Duration {
@@ -68,7 +68,7 @@ pub(super) fn plain(name: JobName) -> Job {
 }
 
 pub(super) fn draw_executor(rng: &mut Rng, job: &mut Job) {
-    // Only the last two forms have an executor.
+    // Only the last two entries of `FORMS` have a custom executor.
     set_form(job, *pick(rng, &[0, 0, FORMS.len() - 2, FORMS.len() - 1]));
 }
 
@@ -212,7 +212,8 @@ const EXTREMES: [fn(&mut Job); 6] = [
     |job| (job.executor, job.executor_flags) = (text(TEXT_MAX), text(1_022)),
 ];
 
-/// A valid job that is too large to be launched often.
+/// Generates a valid job that is at one of the size limits, and therefore too large to be launched
+/// often.
 pub(super) fn extreme(rng: &mut Rng) -> Job {
     let mut job = plain(JobName::new("extreme").expect("it is a name"));
     pick(rng, &EXTREMES)(&mut job);
@@ -258,7 +259,7 @@ pub(super) fn plan(rng: &mut Rng, now: i64) -> Plan {
     plan
 }
 
-/// A schedule that differs from `plan` in one part.
+/// Returns a schedule that differs from `plan` in one parameter.
 pub(super) fn similar_plan(rng: &mut Rng, mut plan: Plan) -> Plan {
     match (rng.below(4), plan.start) {
         (_, Start::Once(_)) => {}

@@ -24,12 +24,13 @@ use tepui_workload::{DefaultUser, SecretVersions};
 #[derive(Debug)]
 pub(super) enum Input {
     Wait(u32),
-    /// The scheduler does not run for a while.
+    /// The scheduler's process is suspended for `seconds`.
     Pause {
         seconds: u32,
         jump: i64,
     },
-    /// After a pause, the scheduler receives an input before its next tick.
+    /// The scheduler is paused for `seconds`, and then receives `input` before its overdue timers
+    /// fire.
     BeforeTimers {
         seconds: u32,
         input: Box<Input>,
@@ -65,11 +66,12 @@ impl fmt::Display for Input {
 pub(super) struct Inputs<'a> {
     rng: &'a mut Rng,
     mix: Mix,
-    /// How many inputs follow before all jobs are deleted.
+    /// How many more inputs are drawn before all jobs are deleted.
     left: u64,
     /// The initial inputs, in reverse order.
     prelude: Vec<Input>,
-    /// The latest post of each name, which is often repeated after a deletion.
+    /// The last definition that was posted under each name. It is often posted again after the job
+    /// is deleted.
     posted: BTreeMap<JobName, (Job, Option<Plan>)>,
     /// All tasks that were seen.
     tasks: BTreeMap<TaskId, AgentId>,
@@ -114,7 +116,8 @@ impl<'a> Inputs<'a> {
             user: pick(rng, &users).clone(),
         };
         if config.history_bytes_max == 0 {
-            // With this result, the limit is exceeded whichever job records one first.
+            // Record a result for an extra job. The history limit is then already exceeded,
+            // whichever job records the next result.
             let job = definitions::plain(name("ballast"));
             let name = job.name.clone();
             self.prelude.push(request(Request::MarkSuccess { name }));
@@ -320,7 +323,7 @@ impl<'a> Inputs<'a> {
     }
 }
 
-/// The tasks of the current attempts whose runs are in a chosen phase.
+/// The task ids of the current attempts of all runs whose phase satisfies `is_chosen`.
 fn task_ids(reference: &Reference, is_chosen: impl Fn(Phase) -> bool) -> Vec<TaskId> {
     let runs = reference.runs().filter(|(_, run)| is_chosen(run.phase));
     let launches = runs.filter_map(|(_, run)| run.launch.as_ref());

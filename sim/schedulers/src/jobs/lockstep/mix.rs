@@ -8,7 +8,7 @@ use std::time::Duration;
 use tepui_core::rng::Rng;
 use tepui_jobs::{After, CatchUp, JobName};
 
-/// Job names. Some are prefixes of others, so the keys of their entries are prefixes too.
+/// Job names. Some are prefixes of others, so that their store keys are prefixes of each other too.
 const NAMES: [&str; 6] = ["a", "a.b", "a b", "b", "c#1", "ü"];
 
 #[derive(Clone, Copy, Debug)]
@@ -73,7 +73,8 @@ const ACTIONS: [(Action, u64); 29] = [
 /// The weight that a [`Focus`] adds to each of its actions.
 const FOCUS_WEIGHT: usize = 20;
 
-/// A part of the scheduler whose rules apply only after a certain history.
+/// A bias towards one part of the scheduler, whose rules apply only after a particular sequence of
+/// inputs.
 struct Focus {
     jobs: usize,
     actions: &'static [Action],
@@ -172,9 +173,9 @@ pub(super) struct Mix {
     pub prepare: Feature,
     /// The actions to draw from. Each is repeated according to its weight.
     pub actions: Vec<Action>,
-    /// Out of four new triggers, how many depend on parent jobs.
+    /// How many out of four new triggers depend on parent jobs.
     pub children: u64,
-    /// Whether all jobs form one graph from the start.
+    /// Whether all jobs form one dependency graph from the start.
     pub is_stable: bool,
     /// The number of inputs before all jobs are deleted.
     pub length: u64,

@@ -2,9 +2,9 @@
 //! compares them after each input.
 //!
 //! This scheduler runs outside the simulated cluster. The store, the master and the clocks are
-//! scripted, so an input takes microseconds, and rare inputs such as a teardown occur often. Inputs
-//! arrive at whole seconds, and all durations are whole seconds, so they often hit the exact
-//! millisecond at which a window or a limit ends.
+//! scripted, so an input takes microseconds, and otherwise rare inputs such as a teardown can occur
+//! often. Inputs arrive at whole seconds, and all durations are whole seconds, so inputs often hit
+//! the exact millisecond at which a window or a limit ends.
 
 mod calls;
 mod compare;
@@ -123,7 +123,8 @@ impl Lockstep {
             Input::Wait(seconds) => {
                 for _ in 0..*seconds {
                     let now = self.now().mono;
-                    // Windows end with a whole second, so their results are due just after one.
+                    // Start windows close on a whole second, so their results are due 1 ms later.
+                    // Stop at that moment too.
                     self.run_until(now + Duration::from_millis(1))?;
                     self.run_until(now + SECOND)?;
                 }
@@ -222,7 +223,7 @@ impl Lockstep {
         });
     }
 
-    /// Pauses the scheduler for `seconds`. Its wall clock advances by an additional `jump`.
+    /// Pauses the scheduler for `seconds`, and additionally moves its wall clock by `jump` seconds.
     fn pause(&mut self, seconds: u32, jump: i64) {
         self.move_clock(self.now().mono + SECOND * seconds);
         if jump < 0 {

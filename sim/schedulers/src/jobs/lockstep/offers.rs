@@ -17,7 +17,7 @@ use tepui_workload::{Constraint, Operator};
 
 const PLACED: &str = "jobs.runs-are-placed-in-order";
 
-/// After this time without an answer to a launch, other agents are preferred.
+/// If a launch is unanswered for this long, the scheduler prefers other agents.
 const SILENT_AFTER: Duration = Duration::from_millis(500);
 
 /// The host name and the rack of each agent. The host name is also its id.
@@ -31,7 +31,7 @@ pub(super) struct Room {
     pub amounts: [f64; 3],
 }
 
-/// The order of launches: high priority first, then the oldest scheduled time.
+/// The sort key for the launch order: high priority first, then the oldest scheduled time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Turn {
     is_ordinary: bool,
@@ -73,7 +73,7 @@ fn allows(constraint: &Constraint, model: &JobModel, hostname: &str) -> bool {
     let beside = tasks_beside(model, hostname, &constraint.field);
     let mut launches = model.runs.iter().filter_map(|run| run.launch.as_ref());
     let value = constraint.value.as_deref().unwrap_or_default();
-    // The patterns that are drawn only list alternatives.
+    // The generated patterns are all of the form `a|b`, so no regex engine is needed.
     let matches = value.split('|').any(|one| one == own);
     match constraint.operator {
         Operator::Is | Operator::Equals | Operator::Like => matches,
@@ -85,14 +85,15 @@ fn allows(constraint: &Constraint, model: &JobModel, hostname: &str) -> bool {
     }
 }
 
-/// Whether the job is spread across racks. Such a job may wait for a rack that has less than its
-/// share.
+/// Whether the job is spread across racks. Such a job may decline an offer, to wait for a rack that
+/// has fewer of its tasks.
 fn is_spread(job: &Job) -> bool {
     let mut constraints = job.constraints.iter();
     constraints.any(|constraint| constraint.operator == Operator::GroupBy)
 }
 
-/// How many counted tasks of the job have the same value of the field as this agent.
+/// How many of the job's tasks run on agents whose field `name` has the same value as on
+/// `hostname`. Only tasks that count towards constraints are included.
 fn tasks_beside(model: &JobModel, hostname: &str, name: &str) -> usize {
     let launches = model.runs.iter().filter_map(|run| run.launch.as_ref());
     let counted = launches.filter(|launch| launch.is_counted);
@@ -131,7 +132,8 @@ impl Lockstep {
     pub(super) fn offer(&mut self, rooms: &[Room]) -> Result<(), Broken> {
         let reference = &self.reference;
         let now = reference.shared.wall();
-        // The launch of a resting job may open further runs in the middle of the step.
+        // If a job has postponed a scheduled time that is due (see `rests_until`), its launch may
+        // open further runs in the middle of the step. The launch order cannot be predicted then.
         let is_behind = |model: &JobModel| {
             now < model.rests_until && model.next_due().is_some_and(|due| due <= now)
         };
@@ -162,8 +164,8 @@ impl Lockstep {
         }
         self.on_offers_answered();
         self.check_calls(&calls)?;
-        // Whatever the launch order, a run that fits the declined resources must request another
-        // offer.
+        // Regardless of the launch order, if a waiting run fits the declined resources, the
+        // scheduler must request another offer.
         for (turn, task) in &turns {
             let model = &self.reference.jobs[&turn.name];
             let has_room = !is_spread(&model.job) && rooms.iter().any(|room| fits(model, room));

@@ -1,4 +1,4 @@
-//! The status updates that masters and agents send, each with its meaning.
+//! The status updates that masters and agents send, each with its meaning for the reference model.
 
 use crate::jobs::draw::pick;
 use crate::jobs::reference::News;
@@ -77,7 +77,7 @@ pub(super) fn draw(
 ) -> (Arc<TaskStatus>, News) {
     let (state, reason, message, exit) = *pick(rng, shapes(kind));
     let message = message.repeat(if state == TaskState::Error { 20 } else { 1 });
-    // The agent's clock is not the leader's.
+    // Offset the timestamp at random, because the agent's clock may differ from the leader's.
     let at = Wall(now.0 + rng.below(600).cast_signed() - 300);
     let end = |how| AttemptEnd {
         at,

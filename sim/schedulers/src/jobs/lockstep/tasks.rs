@@ -14,14 +14,14 @@ use tepui_workload::{
     Census, Container, ContainerKind, Demand, Fetch, Needs, Pool, TaskSpec, Waiting,
 };
 
-/// What runs, without the arguments of a manual run.
+/// The command that a task runs, excluding the extra arguments of a manual run.
 enum Runs {
     Line(&'static str),
     /// The program, and all its arguments.
     Program(&'static str, &'static [&'static str]),
-    /// The name of the downloaded file, and the line that runs it.
+    /// The name of the downloaded file, and the command line that runs it.
     Download(&'static str, &'static str),
-    /// The line that starts a custom executor.
+    /// The command line that starts a custom executor.
     Executor(&'static str),
 }
 
@@ -84,7 +84,7 @@ pub(super) const FORMS: [Form; 17] = {
     ]
 };
 
-/// The arguments of manual runs, each with its form in a task's id.
+/// The arguments of manual runs, each with the way it is encoded in a task id.
 pub(super) const ARGUMENTS: [(&str, &str); 5] = [
     ("", ""),
     ("a  b", "a  b"),

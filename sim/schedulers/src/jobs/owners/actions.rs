@@ -21,7 +21,8 @@ impl Owners {
             let name = draw::pick(&mut self.rng, &deleted).clone();
             self.create(cx, name, &idle);
         } else if !self.settings.jepsen && !idle.is_empty() {
-            // Changes are most dangerous while a task runs.
+            // Prefer jobs with a running task, because changes to them are the most likely to
+            // expose bugs.
             let busy = self.names(|one| one.running > 0 && idle.contains(&one.job.name));
             let is_busy = !busy.is_empty() && self.rng.chance(1, 2);
             let name = draw::pick(&mut self.rng, if is_busy { &busy } else { &idle });
@@ -94,7 +95,7 @@ impl Owners {
                 self.open.insert(id, (name.clone(), RequestKind::Run));
             }
             choice => {
-                // Clients read a job and post it back, with or without changes.
+                // Simulate a client that reads a job and posts it back, with or without changes.
                 if choice > 8 {
                     draw::revise(&mut self.rng, &mut model.job);
                     model.label();

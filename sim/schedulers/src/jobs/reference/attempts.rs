@@ -14,15 +14,16 @@ const ATTEMPTS_LISTED: usize = 10;
 const KILLED_AFTER: Duration = Duration::from_secs(2);
 /// An attempt on an unreachable agent ends this long after its time limit.
 const GIVEN_UP_AFTER: Duration = Duration::from_secs(10);
-/// Without a reported start, the limit counts from this long after the agent became unreachable.
+/// If an agent becomes unreachable before it reports the start of a task, the task is assumed to
+/// have started this long afterwards. The time limit counts from then.
 const STARTED_WITHIN: Duration = Duration::from_secs(600);
 
 /// What a status update says about a task.
 #[derive(Clone, Debug)]
 pub(in crate::jobs) enum News {
-    /// Only the master has the task.
+    /// The master has accepted the task, but the agent has not reported it yet.
     Staging,
-    /// The agent has the task.
+    /// The agent has received the task.
     OnAgent,
     Running(Wall),
     Unreachable,
@@ -30,7 +31,7 @@ pub(in crate::jobs) enum News {
     NotDelivered(String),
     /// The agent dropped the task before its command ran.
     NotStarted,
-    /// The scheduler's own call was dropped.
+    /// The scheduler's launch call was dropped before it was sent.
     Dropped,
     Ended(AttemptEnd),
 }
@@ -51,7 +52,8 @@ pub(in crate::jobs) struct Launch {
     agent_limit: Option<Duration>,
 }
 
-/// Timestamps that belong to one leader. Timeouts restart with the next leader.
+/// Timestamps that only the current leader has. After a failover, the timeouts that are based on
+/// them restart.
 #[derive(Debug, Default)]
 pub(in crate::jobs) struct Timers {
     pub launched: Time,
@@ -72,7 +74,8 @@ impl Timers {
 }
 
 impl OpenRun {
-    /// When the time limit of the current attempt has an effect.
+    /// When the scheduler must enforce the time limit of the current attempt, by killing its task
+    /// or giving it up.
     pub(super) fn limit_at(&self, job: &Job) -> Option<Time> {
         let launch = self.launch.as_ref()?;
         let timers = &launch.timers;
@@ -95,7 +98,7 @@ impl OpenRun {
 
     fn queue(&mut self, at: i64) {
         let mut not_before = Wall(at);
-        // A clock that was set back must not start a scheduled time early.
+        // If the clock was set back, a scheduled run must still not start before its time.
         if self.cause.is_scheduled() {
             not_before = not_before.max(self.due);
         }
@@ -133,7 +136,8 @@ impl JobModel {
             timers: Timers::new(shared.now.mono),
             framework: shared.framework,
             report: None,
-            // A custom executor may ignore the limit.
+            // A custom executor may ignore the time limit, so the agent is not assumed to enforce
+            // it.
             agent_limit: if job.executor.is_empty() {
                 job.time_limit
             } else {
@@ -174,7 +178,7 @@ impl JobModel {
                 run.phase = Phase::Unreachable;
             }
             News::Dropped => self.on_undelivered(index, "The launch was dropped", shared),
-            // A run that a teardown has ended gets no retry.
+            // A run that was ended by the teardown of its framework is not retried.
             _ if launch.framework != shared.framework => {
                 run.is_killed |= !may_double;
                 let end = own_end(Ending::Lost, "The task's framework was removed", shared);

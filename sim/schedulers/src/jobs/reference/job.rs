@@ -1,4 +1,5 @@
-//! The reference model of one job: its definition, its results, and the rounds of its parents.
+//! The reference model of one job: its definition, its results, and the completed runs of its
+//! parent jobs.
 
 use super::attempts::Launch;
 use super::timetable::{Plan, Start, Timetable};
@@ -43,7 +44,8 @@ pub(in crate::jobs) struct JobModel {
     pub totals: Totals,
     /// The durations of all successful runs, oldest first.
     pub durations: Vec<Duration>,
-    /// Until this time, the scheduler may postpone further scheduled times, to limit its writes.
+    /// To limit its writes, the scheduler may postpone the job's next scheduled times until this
+    /// time.
     pub rests_until: i64,
     pub task_ids: BTreeSet<TaskId>,
     /// The task ids of deleted jobs with this name.
@@ -97,7 +99,8 @@ impl JobModel {
             self.give_up_before(now + 1, Outcome::Skipped(Skipped::Cancelled), shared);
             self.define(job, shared);
             self.begin_schedule(plan, shared);
-            // Changing a schedule starts no run, unless the new schedule starts now.
+            // Changing a schedule starts no run, unless the new schedule starts now. So skip the
+            // scheduled times that lie in the past.
             if plan.is_some_and(|plan| matches!(plan.start, Start::At(_) | Start::Cron)) {
                 self.give_up_before(now, Outcome::Skipped(Skipped::Past), shared);
             }
@@ -146,7 +149,8 @@ impl JobModel {
         self.runs.last_mut().expect("a run was just added")
     }
 
-    /// Opens a run at the first millisecond from now on that no other run has.
+    /// Opens a run that is due now. If another run of the job has the same scheduled time, the next
+    /// free millisecond is used.
     pub(super) fn open_now(&mut self, cause: Cause, shared: &Shared) -> &mut OpenRun {
         let mut due = shared.wall();
         while self.runs.iter().any(|run| run.due.0 == due)
@@ -249,9 +253,9 @@ impl JobModel {
         }
     }
 
-    /// For each ancestor in the parent's latest round, the latest run of that ancestor that the
-    /// parent has reached. A round without the ancestor interrupts the series, because the graph
-    /// has changed.
+    /// How far `parent` has progressed: for each ancestor in the parent's latest round, the latest
+    /// run of that ancestor after which the parent has finished. The search through earlier rounds
+    /// stops at a round without that ancestor, because the dependency graph has changed there.
     fn reached_by(&self, parent: &JobName) -> Option<Round> {
         let ends = self.parent_ends.get(parent)?;
         let mut reached = ends.last()?.clone();
@@ -262,8 +266,8 @@ impl JobModel {
         Some(reached)
     }
 
-    /// The parents that have not finished, or that lag behind the first finished round of another
-    /// parent.
+    /// The parents for which the job is still waiting. Either they have not finished, or they have
+    /// finished only for an older run of a common ancestor than another parent has.
     pub fn missing_parents(&self) -> Vec<JobName> {
         let is_behind = |(ancestor, due): (&JobName, &Wall)| {
             let mut first_ends = self.parent_ends.values().map(|ends| &ends[0]);

@@ -2,8 +2,9 @@
 //! documentation.
 //!
 //! It has no store, no queue and no timers. It examines every job whenever time passes, and keeps
-//! its state through a failover. So unlike the scheduler, it cannot miss a write, an index or a
-//! timer. It does not choose agents or task ids; `lockstep` checks those choices.
+//! its state through a failover. So unlike the scheduler, it cannot have bugs such as a missing
+//! write, a stale index or a missing timer. It does not choose agents or task ids; `lockstep`
+//! checks those choices.
 //!
 //! A deliberate change of a rule in `core/jobs` requires the same change here.
 
@@ -40,7 +41,7 @@ struct ParentResult {
     round: Round,
 }
 
-/// A task that may run, and belongs to no open run.
+/// A task that may still be running, but belongs to no open run.
 #[derive(Debug)]
 pub(super) struct Unwanted {
     name: JobName,
@@ -48,7 +49,7 @@ pub(super) struct Unwanted {
     pub is_reachable: bool,
 }
 
-/// The state that belongs to no single job.
+/// The state that all jobs share.
 #[derive(Debug, Default)]
 pub(super) struct Shared {
     pub config: Config,
@@ -62,7 +63,7 @@ pub(super) struct Shared {
     /// The outputs that were not compared yet.
     pub outputs: Vec<Output>,
     results: VecDeque<ParentResult>,
-    /// How many results the job that is being changed keeps.
+    /// The history length limit of the job that is currently being changed.
     results_kept: usize,
 }
 
@@ -84,7 +85,8 @@ pub(super) struct Reference {
     pub jobs: BTreeMap<JobName, JobModel>,
     pub shared: Shared,
     pub secrets: SecretVersions,
-    /// The task ids of deleted jobs, and until when they must be avoided.
+    /// For each deleted job, its task ids, and the time until which a new job of the same name must
+    /// not reuse them.
     deleted: BTreeMap<JobName, (BTreeSet<TaskId>, Time)>,
 }
 
@@ -127,7 +129,7 @@ impl Reference {
         tasks
     }
 
-    /// Changes a job, if it exists. The time that has passed takes effect first.
+    /// Applies `change` to a job, if the job exists. The job is first advanced to the current time.
     pub fn change(&mut self, name: &JobName, change: impl FnOnce(&mut JobModel, &mut Shared)) {
         let config = &self.shared.config;
         // The model does not compute the size of records, so it supports only a byte limit of 0 or
@@ -167,8 +169,8 @@ impl Reference {
         }
     }
 
-    /// Applies the passage of time. `is_left_alone` reports whether the scheduler has left a job
-    /// unchanged, which is allowed until [`JobModel::rests_until`].
+    /// Advances all jobs to the current time. `is_left_alone` reports whether the real scheduler
+    /// has postponed its work on a job, which is allowed until [`JobModel::rests_until`].
     pub fn on_time(&mut self, is_left_alone: impl Fn(&JobModel) -> bool) {
         let now = self.shared.now;
         let rests = |model: &JobModel| now.wall.0 < model.rests_until && is_left_alone(model);

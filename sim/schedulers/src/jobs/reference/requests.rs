@@ -11,9 +11,10 @@ use tepui_jobs::{
     Cause, Done, Error, Job, JobName, Orphans, Outcome, Output, Phase, Post, Request, Trigger,
 };
 
-/// The `owner_name` of a definition that must be rejected.
+/// Generated definitions that must be rejected are marked with this `owner_name`.
 pub(in crate::jobs) const INVALID: &str = "invalid";
-/// For this long after a deletion, a new job of the same name avoids its task ids.
+/// For this long after a job is deleted, a new job of the same name must not reuse the deleted
+/// job's task ids.
 pub(in crate::jobs) const IDS_KEPT: Duration = Duration::from_secs(600);
 
 /// The schedules of the jobs in a post.
@@ -32,7 +33,8 @@ fn limit(max: usize) -> Error {
 }
 
 impl Reference {
-    /// All reasons to reject the request. Only their variants are meaningful.
+    /// All reasons to reject the request. Only the variants of the errors are meaningful, not their
+    /// fields.
     pub fn objections(&self, request: &Request) -> Vec<Error> {
         let mut errors = Vec::new();
         match request {
@@ -114,7 +116,7 @@ impl Reference {
                 errors.push(Error::UnknownParent { name, parent });
             }
         }
-        // Jobs without parents are removed, until only cycles and their descendants are left.
+        // Repeatedly remove a job without parents. Only cycles and their descendants remain.
         while let Some(root) = graph
             .values()
             .find(|job| job.trigger.parents().all(|one| !graph.contains_key(one)))

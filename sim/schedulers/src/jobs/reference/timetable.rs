@@ -4,7 +4,7 @@ use crate::jobs::series::MINUTE;
 use tepui_core::time::Wall;
 use tepui_jobs::{Schedule, format_utc};
 
-/// How a schedule names its first scheduled time.
+/// How a schedule specifies its first scheduled time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::jobs) enum Start {
     At(i64),
@@ -99,7 +99,7 @@ impl Timetable {
         self.nth(self.spent)
     }
 
-    /// How many scheduled times lie before `until`, spent or not.
+    /// How many scheduled times lie before `until`, whether or not they have been consumed.
     pub fn count_before(&self, until: i64) -> u64 {
         let span = (until - self.first).max(0).unsigned_abs();
         let count = span.div_ceil(self.plan.period.unsigned_abs());
@@ -110,7 +110,7 @@ impl Timetable {
         self.nth(self.count_before(from))
     }
 
-    /// The schedule that users read after `spent` scheduled times.
+    /// The schedule that the API returns after `spent` scheduled times have been consumed.
     pub fn shown(&self, spent: u64) -> Plan {
         if self.plan.start == Start::Cron {
             return self.plan;

@@ -7,7 +7,7 @@ use crate::jobs::millis;
 use tepui_core::time::Wall;
 use tepui_jobs::{CatchUp, Cause, Missed, Outcome, Phase, Record, Skipped};
 
-/// A first attempt is launched at most this long after epsilon.
+/// A first attempt is launched at most this many milliseconds after the job's epsilon has passed.
 const LAUNCH_MARGIN: i64 = 3_000;
 /// How long the scheduler may postpone scheduled times, in milliseconds; see
 /// [`JobModel::rests_until`].
@@ -51,7 +51,7 @@ impl JobModel {
         self.give_up_before(self.oldest_to_run(now), past, shared);
     }
 
-    /// No scheduled time before this time may run any more.
+    /// The earliest scheduled time that may still run.
     fn oldest_to_run(&self, now: i64) -> i64 {
         let on_time = now - self.epsilon();
         match (self.job.catch_up, self.timetable) {
@@ -64,7 +64,8 @@ impl JobModel {
         }
     }
 
-    /// Scheduled times before this time had no subscribed leader within their epsilon.
+    /// Returns a time such that all earlier scheduled times had no subscribed leader within their
+    /// epsilon.
     fn leaderless_before(&self, shared: &Shared) -> i64 {
         match shared.subscribed_at {
             Some(at) => at.0 - self.epsilon(),
@@ -160,7 +161,7 @@ impl JobModel {
         decisive.is_some_and(|due| now > due + millis(self.job.epsilon) + LAUNCH_MARGIN)
     }
 
-    /// The result of a queued run that will not be launched.
+    /// If a queued run will never be launched, returns its result.
     fn verdict(&self, run: &OpenRun, shared: &Shared) -> Option<Outcome> {
         let is_stopped = run.is_killed || self.job.disabled;
         if run.launch.is_some() || !(is_stopped || self.has_window_ended(run, shared.wall())) {

@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 
 const PROMISE: &str = "operator.versions-spread-by-order";
 
-/// Checks the launches of [`Workload::Web`] while its rolling update is paused or has a canary.
+/// Checks the launches of [`Workload::Web`] while its rolling update is paused or waits for
+/// promotion.
 #[derive(Debug, Default)]
 pub struct Approvals {
     /// Whether all instances of the app have been ready, so that it has a version to fall back to.
@@ -17,7 +18,8 @@ pub struct Approvals {
     canary: Option<u64>,
     /// The build whose rolling update is paused.
     paused: Option<u64>,
-    /// The tasks in earlier overviews. A task that has terminated can reappear under a new leader.
+    /// The ids of all tasks in earlier overviews. They are kept because a terminated task can
+    /// reappear under a new leader, and must not count as a new launch.
     known: BTreeSet<String>,
 }
 
@@ -60,7 +62,8 @@ impl Approvals {
         }
     }
 
-    /// Call this when the scheduler has accepted an order. `overview` is from after its answer.
+    /// Records that the scheduler has accepted an order. `overview` must have been taken after the
+    /// response.
     pub fn acknowledge(&mut self, order: &Order, overview: &Overview) {
         if !self.has_served {
             return;
@@ -94,7 +97,8 @@ impl Approvals {
         let current = web.tasks.iter().filter(|task| task.build == web.build);
         let serving = current.filter(|task| task.is_serving).count();
         let is_deployed = overview.deployment_of(Workload::Web).is_none();
-        // A suspended app gets no canaries, even if its last task has not ended yet.
+        // A suspended app (with zero instances) gets no canaries, even if its last task is still
+        // running.
         self.has_served |= is_deployed && web.instances > 0 && serving >= web.instances as usize;
     }
 
@@ -106,7 +110,8 @@ impl Approvals {
         let Some(web) = overview.app(Workload::Web) else {
             return Ok(());
         };
-        // If no task of another version remains, the rolling update may be complete.
+        // If no task of another version remains, the rolling update may be complete, so release the
+        // holds.
         let mut staying = web.tasks.iter().filter(|task| !task.is_leaving);
         if staying.all(|task| task.build == web.build) {
             self.canary = None;
@@ -127,8 +132,8 @@ impl Approvals {
         }
         let staying = web.tasks.iter().filter(|task| !task.is_leaving);
         let count = staying.filter(|task| task.build == web.build).count();
-        // A canary that is being moved runs alongside its replacement, and the API does not show
-        // that.
+        // Allow two tasks for one canary: a canary that is being moved runs alongside its
+        // replacement, and the API does not show the move.
         if self.canary == Some(task.build) && count > 2 {
             let found = format!("{count} tasks have a version that was not promoted");
             return Err((PROMISE, found));

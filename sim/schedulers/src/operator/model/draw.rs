@@ -28,11 +28,12 @@ const GROUPS: [(u64, Draw); 11] = [
 #[derive(Debug)]
 pub struct Operator {
     rng: Rng,
-    /// Each run leaves some groups out, so that long sequences of the others occur.
+    /// The groups of orders that this run uses. Each run omits some groups, so that long sequences
+    /// of the remaining orders occur.
     groups: Vec<(u64, Draw)>,
     builds: u64,
     volume_size: u32,
-    /// What the masters had stored about hosts at the last backup.
+    /// The restrictions on hosts that the masters had stored at the last backup.
     backup: Option<Restrictions>,
     restrictions: Restrictions,
     unmounted: BTreeSet<String>,
@@ -72,7 +73,7 @@ impl Operator {
         }
     }
 
-    /// Replaces the disk of the clone, if there is one.
+    /// If a cloned host exists, returns the order that removes the clone by replacing its disk.
     pub fn end_clone(&mut self) -> Option<Order> {
         Some(Order::ReplaceDisk(self.clone.take()?.host))
     }
@@ -90,7 +91,7 @@ impl Operator {
         unreachable!("the number is below the sum of the weights")
     }
 
-    /// The next order that brings a host back; `None` if all are in use.
+    /// The next order that returns a host to service. `None` if all hosts are in service.
     pub fn undo(&mut self, overview: &Overview) -> Option<Order> {
         if let Some(host) = self.restrictions.in_maintenance.pop_first() {
             return Some(Order::EndMaintenance(host));
@@ -104,12 +105,12 @@ impl Operator {
         if let Some(order) = self.end_clone() {
             return Some(order);
         }
-        // A drain can end only while its agent runs.
+        // Reactivate agents last, because a drain can end only while the agent is running.
         let agent_id = self.restrictions.closed.pop_first()?;
         Some(Order::Reactivate { agent_id })
     }
 
-    /// A build that works, with the most instances and the largest volume.
+    /// A working build with the maximum number of instances and the maximum volume size.
     pub fn good_build(&mut self, workload: Workload) -> Build {
         self.builds += 1;
         Build {
@@ -290,7 +291,7 @@ impl Operator {
         let usable = |host: &&HostRow| !in_maintenance.contains(&host.name);
         let hosts: Vec<&HostRow> = overview.hosts.iter().filter(usable).collect();
         let stopped = hosts.iter().copied().find(|host| !host.is_running);
-        // Most hosts are marked gone after they have stopped.
+        // Prefer stopped hosts, because operators usually mark a host as gone after it has stopped.
         if let Some(host) = stopped
             && self.rng.chance(1, 2)
         {

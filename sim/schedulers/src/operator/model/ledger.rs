@@ -7,7 +7,8 @@ use super::{Order, Overview, Steering, Verdict, VolumeId, Workload};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// After a rescue, the scheduler searches the agents for 30 s on its own clock.
+/// A lower bound for how long the scheduler searches the agents for volumes after the masters are
+/// restored from a backup. The search takes 30 s on the scheduler's own clock, which may drift.
 const SEARCH_MIN: Duration = Duration::from_secs(29);
 
 /// The decision to start a task on a volume.
@@ -19,8 +20,8 @@ pub struct Launch {
     pub volume: VolumeId,
     /// How many instances the app should have.
     pub instances: u32,
-    /// Whether the agent shows that the volume was detached from its app, because no CPUs are
-    /// reserved with it.
+    /// Whether the agent's reservations show that the volume was detached from its app: a detached
+    /// volume has no CPUs reserved with it.
     pub looks_replaced: bool,
 }
 
@@ -29,21 +30,23 @@ pub struct Launch {
 pub struct Ledger {
     /// The value of `--keep_volumes`.
     keep: Duration,
-    /// The volumes with data, each with its host.
+    /// The volumes that contain data, each with its host.
     contents: BTreeMap<VolumeId, String>,
-    /// The volumes of which a clone has a copy, each with the clone's host.
+    /// The volumes that were copied to a cloned host, each with the name of that host.
     cloned: BTreeSet<(VolumeId, String)>,
-    /// The volumes with the current data of an app. No other volume may replace them.
+    /// The volumes that contain the current data of an app. The app must not use another volume in
+    /// their place.
     required: BTreeMap<VolumeId, Workload>,
-    /// The volumes on which their app may start.
+    /// The volumes on which an app is allowed to start.
     allowed: BTreeSet<VolumeId>,
     wiped: BTreeSet<VolumeId>,
-    /// When the app of a volume was destroyed.
+    /// For each volume of a destroyed app, when the app was destroyed.
     destroyed_at: BTreeMap<VolumeId, Duration>,
     marked_gone: BTreeSet<String>,
     /// The volumes that belonged to instances at the last backup.
     in_backup: BTreeSet<VolumeId>,
-    /// The required volumes that a rescue has taken from their apps, each with its time.
+    /// The required volumes whose records were lost when the masters were restored from a backup,
+    /// each with the time of the restore.
     forgotten: BTreeMap<VolumeId, Duration>,
 }
 
@@ -57,7 +60,7 @@ impl Ledger {
         }
     }
 
-    /// The volumes with data, each with its host.
+    /// The volumes that contain data, each with its host.
     #[must_use]
     pub fn contents(&self) -> &BTreeMap<VolumeId, String> {
         &self.contents
@@ -101,7 +104,8 @@ impl Ledger {
                 let Some(workload) = overview.volume(volume).map(|one| one.workload) else {
                     return;
                 };
-                // The operator has chosen the app's data: this volume, and the other attached ones.
+                // The operator has chosen which volumes hold the app's data: this volume, and those
+                // that stay attached. The app's other volumes are no longer required.
                 self.required.retain(|id, own| {
                     let is_attached = overview.volume(id).is_some_and(|one| one.is_attached);
                     *own != workload || (is_attached && Some(id) != replace.as_ref())
@@ -138,7 +142,7 @@ impl Ledger {
         self.cloned.retain(|(_, own)| own != host);
     }
 
-    /// Whether the host is a clone, and has got this volume from its original.
+    /// Whether the host is a clone that has a copy of this volume from the original host.
     #[must_use]
     pub fn is_cloned(&self, volume: &str, host: &str) -> bool {
         self.cloned.contains(&(volume.to_owned(), host.to_owned()))
@@ -179,7 +183,7 @@ impl Ledger {
         }
     }
 
-    /// Records that a task or a copy has written to a volume.
+    /// Records that a task, or the copy step of a move or restore, has written to a volume.
     ///
     /// # Errors
     /// If the host has only a cloned copy of the volume.
@@ -216,8 +220,9 @@ impl Ledger {
         let required = (self.required.iter()).filter(|(_, own)| **own == launch.workload);
         let mut current: Vec<VolumeId> = required.map(|(id, _)| id.clone()).collect();
         if !launch.looks_replaced {
-            // Allow the documented limitation: the records come from a backup, the search did not
-            // find the newer volume, and the older volume does not show that it was replaced.
+            // Allow a documented limitation. The scheduler may start an app on outdated data if its
+            // records come from a backup, its search of the agents did not find the newer volume,
+            // and nothing on the older volume shows that it was replaced.
             current.retain(|id| !self.is_undetectable(id, overview, now));
             (self.required).retain(|id, own| *own != launch.workload || current.contains(id));
         }
@@ -246,7 +251,7 @@ impl Ledger {
     /// If no order allows the deletion.
     pub fn delete(&mut self, volume: &str, now: Duration) -> Verdict {
         self.contents.remove(volume);
-        // The scheduler's clock may drift.
+        // Allow 1% of drift in the scheduler's clock.
         let keep = self.keep.mul_f64(0.99);
         let has_expired = (self.destroyed_at.get(volume)).is_some_and(|at| *at + keep <= now);
         if self.wiped.contains(volume) || has_expired {

@@ -1,4 +1,5 @@
-//! The operator's view of the cluster, the orders, and what must then happen to data.
+//! A model of the operator: the operator's view of the cluster, the commands (orders), and their
+//! required effects on data.
 
 mod approvals;
 mod draw;
@@ -10,7 +11,7 @@ pub use approvals::Approvals;
 pub use draw::Operator;
 pub use ledger::{Launch, Ledger};
 
-/// The id of the volumes of one instance.
+/// The id that all volumes of one app instance share.
 pub type VolumeId = String;
 
 /// The result of a check. The error holds the name of the violated invariant, and what was found.
@@ -41,7 +42,7 @@ impl Workload {
         Workload::Pod,
     ];
 
-    /// The id of the group with [`Workload::IN_GROUP`].
+    /// The id of the group that contains the apps in [`Workload::IN_GROUP`].
     pub const GROUP: &str = "/shop";
 
     /// The apps of the only group.
@@ -95,7 +96,8 @@ pub struct Build {
     pub volume_size: u32,
 }
 
-/// What the commands that list apps, volumes and agents show.
+/// The state of the cluster as an operator sees it in the output of the commands that list apps,
+/// volumes and agents.
 #[derive(Clone, Debug, Default)]
 pub struct Overview {
     /// The apps that exist.
@@ -208,7 +210,7 @@ pub enum Order {
         workload: Workload,
         wipe: bool,
     },
-    /// Multiplies the instances of [`Workload::IN_GROUP`], rounded up.
+    /// Scales the apps in [`Workload::IN_GROUP`] to `percent` of their instances, rounded up.
     ScaleGroup {
         percent: u32,
     },
@@ -221,13 +223,14 @@ pub enum Order {
     KillAndScale(String),
     MoveTask(String),
     ResetDelay(Workload),
-    /// Copies a volume to another host. An interrupted move ends after this many of its steps.
+    /// Moves a volume to the host `to` by copying it. If `interrupted_after` is set, the command is
+    /// interrupted after that many steps.
     MoveVolume {
         volume: VolumeId,
         to: String,
         interrupted_after: Option<usize>,
     },
-    /// Fills a new volume on a host from a file, in place of a volume.
+    /// Creates a volume on the host `on`, fills it from a file, and uses it in place of `volume`.
     Restore {
         volume: VolumeId,
         on: String,
@@ -255,7 +258,8 @@ pub enum Order {
     PowerOff(String),
     PowerOn(String),
     ReplaceDisk(String),
-    /// Boots the host `to` from a copy of another host's disk. `ReplaceDisk` ends that clone.
+    /// Boots the host `to` from a copy of another host's disk. A later `ReplaceDisk` order removes
+    /// the clone.
     CloneHost {
         of: String,
         to: String,

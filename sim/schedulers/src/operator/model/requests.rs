@@ -1,5 +1,5 @@
-//! Checks that each request that an operator can send is either in the model, or listed with a
-//! reason.
+//! Checks that each request that an operator can send is either covered by the model, or listed as
+//! excluded with a reason.
 
 const LISTED: &str = include_str!("requests.txt");
 const DRIVER: &str = concat!(
@@ -7,7 +7,7 @@ const DRIVER: &str = concat!(
     include_str!("../simulated/copy.rs"),
 );
 
-/// The names of the variants of an enum in a file.
+/// Extracts the names of the variants of the enum `name` from the Rust source text `source`.
 fn variants(source: &str, name: &str) -> Vec<String> {
     let (_, rest) = source.split_once(&format!("pub enum {name} {{")).unwrap();
     let (body, _) = rest.split_once("\n}").unwrap();

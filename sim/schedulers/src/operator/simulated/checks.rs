@@ -1,4 +1,4 @@
-//! Compares what the leader shows with what the hosts really have.
+//! Compares the state that the leader reports with the real state of the hosts.
 
 use super::observe::{has_only_volume, has_volume};
 use super::{Context, SimulatedOperator};
@@ -64,7 +64,7 @@ impl SimulatedOperator {
         Ok(())
     }
 
-    /// Tells the model which volumes and versions the apps use.
+    /// Records in the model which volumes and versions the apps use.
     pub(super) fn confirm(&mut self, leader: &Services, overview: &Overview) {
         self.approvals.confirm(overview);
         for view in leader.apps(&PathId::root()) {
@@ -79,7 +79,7 @@ impl SimulatedOperator {
         }
     }
 
-    /// Checks that `tepui status` would not wrongly report that all is well.
+    /// Checks that `tepui status` would not report a healthy cluster while there is a problem.
     pub(super) fn check_status(&mut self, cx: &mut Context<'_>, leader: &Services) -> Verdict {
         let now = cx.now();
         let is_overdue = |since: Duration| since.max(self.informed_since) + NOTICED_WITHIN < now;

@@ -10,7 +10,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 use tepui_services::Request;
 
-/// After this time the command gives up, and leaves its spare volume behind.
+/// After this time the command gives up, and leaves behind the spare volume that it created as the
+/// target of the copy.
 const TIMEOUT: Duration = Duration::from_secs(8);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,7 +68,8 @@ impl Copy {
 }
 
 impl SimulatedOperator {
-    /// Runs the next step of a move or a restore. The command stops unless `copy` is stored again.
+    /// Runs the next step of a move or a restore. The command continues only if this function puts
+    /// `copy` back into `self.copy`.
     pub(super) fn continue_copy(&mut self, cx: &mut Context<'_>, mut copy: Copy, seen: &Overview) {
         if cx.now() >= copy.ends_at {
             return;

@@ -6,10 +6,10 @@ use std::time::Duration;
 use tepui_services::Task;
 use tepui_sim::replicated::{Intervention, Process};
 
-/// A clone that no leader has refused within this time is removed again.
+/// If no leader has refused a clone's registration within this time, the clone is removed.
 const REFUSED_WITHIN: Duration = Duration::from_secs(2);
 
-/// A clone that has booted, and is not known to be refused yet.
+/// A clone that has booted, but whose registration has not been seen to be refused yet.
 #[derive(Debug)]
 pub(super) struct NewClone {
     host: String,
@@ -18,8 +18,8 @@ pub(super) struct NewClone {
 
 impl SimulatedOperator {
     /// Whether the host can be cloned now. As documented, a leader can distinguish a clone from its
-    /// original only while the original runs. So hosts are cloned only then, and no fault starts
-    /// until the clone was rejected once.
+    /// original only while the original is running. So a host is cloned only while it runs, and no
+    /// fault starts until a leader has refused the clone once.
     pub(super) fn can_clone(&self, cx: &Context<'_>, order: &Order) -> bool {
         let Order::CloneHost { of, to } = order else {
             return true;
@@ -57,7 +57,8 @@ impl SimulatedOperator {
         }
     }
 
-    /// Returns whether the operator still waits for the refusal of a clone.
+    /// Returns whether the operator is still waiting for a leader to refuse the clone's
+    /// registration.
     pub(super) fn watch_clone(&mut self, cx: &mut Context<'_>) -> bool {
         let Some(clone) = &self.new_clone else {
             return false;
@@ -75,10 +76,11 @@ impl SimulatedOperator {
         false
     }
 
-    /// Writes to the volumes of a process. As on a real agent, it fails if one is missing.
+    /// Simulates a process that writes to its volumes. As on a real agent, the process fails if a
+    /// volume is missing.
     pub(super) fn open_volumes(&mut self, cx: &mut Context<'_>, process: &Process) -> Verdict {
         let task = &process.task;
-        // The executor of a pod has its volumes.
+        // The volumes of a pod are among the resources of its executor.
         let executor = task.executor.iter().map(|one| &one.resources);
         let resources = executor.chain([&task.resources]);
         for volume in resources.flat_map(observe::volume_ids) {

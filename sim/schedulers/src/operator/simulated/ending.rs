@@ -10,7 +10,8 @@ use tepui_services::{PathId, Services};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
     Random,
-    /// Working builds are being deployed. The number counts the apps that already have one.
+    /// The operator is deploying a working build of each app. The number counts the apps that are
+    /// done.
     Deploying(usize),
     Repairing,
     Removing,
@@ -73,8 +74,8 @@ impl SimulatedOperator {
                 false => Order::SetAside(volume.id.clone()),
             });
         }
-        // The operator abandons a volume only if its data is really gone, and `tepui why` mentions
-        // it.
+        // The operator gives up a volume only if `tepui why` advises that, and the volume is either
+        // detached or its data is really gone.
         let now = cx.leader_now()?;
         for volume in &overview.volumes {
             let id = super::apps::path(volume.workload);
@@ -86,7 +87,8 @@ impl SimulatedOperator {
                 return Some(Order::SetAside(volume.id.clone()));
             }
         }
-        // A good build can miss its deadline while the app waits for its data.
+        // A good build can miss its deadline while the app waits for its data, and is then rolled
+        // back. If that leaves the app with a broken build, deploy a good build again.
         for view in leader.apps(&PathId::root()) {
             let app = &view.definition.app;
             if view.failed_deployment.is_some() && app.pod.is_none() && super::apps::is_broken(app)
@@ -102,7 +104,7 @@ impl SimulatedOperator {
         Some(Order::Steer(deployment.id.clone(), Steering::Promote))
     }
 
-    /// Describes a remaining problem, or why the leader is wrong to report that all is well.
+    /// Describes a remaining problem, or a problem that the leader's status fails to report.
     pub(super) fn trouble(&self, cx: &Context<'_>, leader: &Services) -> Option<String> {
         if let Some(warning) = leader.data_warnings().first() {
             return Some(format!("{}: {}", warning.app, warning.text));
@@ -119,7 +121,8 @@ impl SimulatedOperator {
                 .filter(|task| task.is_ready())
                 .filter(|task| has_processes(cx, task))
                 .count();
-            // The status must recover too: no app may still wait for an agent that has left.
+            // The reported status must recover too: no app may still be waiting for an agent that
+            // has left the cluster.
             let is_queued = leader.queue_entry(cx.leader_now()?, &app.id).is_some();
             if serving != wanted || view.deployment.is_some() || is_queued {
                 let why = leader.why(cx.leader_now()?, &app.id).unwrap_or_default();
@@ -138,7 +141,7 @@ impl SimulatedOperator {
         unlisted.map(|id| format!("{id} has data, and is not listed"))
     }
 
-    /// What is left after the operator has removed everything.
+    /// Describes anything that is left over after the operator has removed everything.
     pub(super) fn remains(&self, cx: &Context<'_>) -> Option<String> {
         if let Some(task_id) = cx.processes().keys().next() {
             return Some(format!("{task_id} outlives its app"));

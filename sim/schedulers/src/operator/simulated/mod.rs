@@ -31,10 +31,12 @@ use tepui_sim::replicated::{Intervention, Process, Users};
 
 type Context<'a> = tepui_sim::replicated::Context<'a, Rescuable>;
 
-/// In two of three runs, the volumes of destroyed apps are kept for this long.
+/// The value of `--keep_volumes` in two out of three runs: how long the volumes of destroyed apps
+/// are kept.
 const KEEP_VOLUMES: Duration = Duration::from_secs(30);
 
-/// How often the hosts are compared with the ledger, and a move takes its next step.
+/// The interval at which the hosts are compared with the ledger, and at which a volume move takes
+/// its next step.
 const LOOK_EVERY: Duration = Duration::from_millis(400);
 
 /// The settings that a scenario can change.
@@ -70,7 +72,7 @@ pub(crate) struct SimulatedOperator {
     scripted: Option<Scripted>,
     next_order_at: Duration,
     is_order_due: bool,
-    /// The last order that deploys a working build, after all faults are healed.
+    /// The most recent order that deployed a working build after all faults were healed.
     final_deploy: Option<Order>,
     repairs: usize,
     hosts: Vec<HostRow>,
@@ -81,16 +83,18 @@ pub(crate) struct SimulatedOperator {
     new_clone: Option<disks::NewClone>,
     /// The volumes whose disks are not mounted, each with its host.
     unmounted: BTreeMap<VolumeId, String>,
-    /// The leader's launch count after its last step, and the launches that were checked.
+    /// The leader's launch count after its last step. `judged` has the tasks whose launches were
+    /// already checked.
     launched: u64,
     judged: BTreeSet<TaskId>,
-    /// The instances for which a process has started, and when one of their processes first exited.
+    /// The instances for which a process has started. `ended_at` has, for each instance, when the
+    /// first of its processes exited.
     started: BTreeSet<TaskId>,
     ended_at: BTreeMap<TaskId, Duration>,
     off_since: BTreeMap<String, Duration>,
-    /// How often the agent of each host had started at the last check.
+    /// For each host, how many times its agent had started at the last check.
     starts: BTreeMap<String, u64>,
-    /// Since when the leader has been subscribed without a break.
+    /// Since when the leader has been subscribed continuously.
     informed_since: Duration,
     /// The volumes whose deletion was reported by an event, or whose event may have been lost in a
     /// failover.
@@ -181,8 +185,8 @@ impl Users for SimulatedOperator {
             min_uptime: Duration::from_secs(1),
             keep_volumes: self.keep_volumes,
             reclaim: Reclaim::Never,
-            // Keep the range small, because each check restores a scheduler, which lists all free
-            // ports.
+            // Keep the range small, because each check restores a scheduler, and restoring builds a
+            // list of all free ports.
             service_ports: 10_000..=10_099,
             ..Config::default()
         }
@@ -194,7 +198,7 @@ impl Users for SimulatedOperator {
     }
 
     fn on_wake(&mut self, cx: &mut Context<'_>, _token: u64) {
-        // Occasionally the operator stays away long enough for timeouts to expire.
+        // Occasionally wait much longer before the next order, so that timeouts can expire.
         let longest = match self.phase == Phase::Random && self.rng.chance(1, 30) {
             true => 60 * self.every,
             false => 2 * self.every,

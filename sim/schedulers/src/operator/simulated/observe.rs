@@ -1,4 +1,4 @@
-//! What the operator sees of the leader, and what the hosts really have.
+//! Reads the state that the leader reports to the operator, and the real state of the hosts.
 
 use super::Context;
 use super::apps::build_number;
@@ -79,7 +79,8 @@ pub(super) fn update_host(cx: &Context<'_>, host: &mut HostRow) {
     }
 }
 
-/// The id of the instance's volumes for which a resource is reserved.
+/// The id of the instance's volumes that a reserved resource belongs to. It is read from the
+/// reservation's `instance` label.
 pub(super) fn volume_id(item: &Resource) -> Option<&str> {
     let mut labels = item.kind.reservations.last()?.labels.iter();
     labels.find_map(|(name, key)| (**name == *"instance").then_some(&**key))
@@ -95,7 +96,7 @@ pub(super) fn has_volume(cx: &Context<'_>, host: &str, volume: &str) -> Option<b
     Some(volume_ids(cx.reserved_on(host)?).contains(volume))
 }
 
-/// Whether the host has the volume, and reserves nothing else for it.
+/// Whether the host has the volume, but no other resources that are reserved for the same instance.
 pub(super) fn has_only_volume(cx: &Context<'_>, host: &str, volume: &str) -> bool {
     let all = cx.reserved_on(host).into_iter().flatten();
     let parts: Vec<&Resource> = all.filter(|item| volume_id(item) == Some(volume)).collect();

@@ -30,7 +30,8 @@ pub(super) fn agent_id(text: &str) -> AgentId {
     AgentId::new(text).expect("a master has made it")
 }
 
-/// The request for an order that the scheduler carries out in one step.
+/// Converts an order to a scheduler request, if the scheduler executes the order with a single
+/// request.
 fn request(order: &Order) -> Option<Request> {
     Some(match order {
         Order::Deploy { build, force } => {
@@ -87,16 +88,17 @@ fn steer(id: DeploymentId, steering: Steering) -> Request {
     }
 }
 
-/// The second request of an order, if it has one.
+/// The follow-up request of an order. Only destroying an app with `wipe` needs one, to wipe the
+/// volumes of the removed app.
 pub(super) fn follow_up(order: &Order, changed: &Changed) -> Option<Request> {
     let wipes = matches!(order, Order::Destroy { wipe: true, .. });
     let has_removed = !changed.deployment.steps.is_empty();
     (wipes && has_removed).then(|| Request::WipeRemoved(changed.deployment.version))
 }
 
-/// The intervention for an order that the masters or a host execute. Maintenance stands for
-/// MasterRequest::UpdateMaintenanceSchedule, MasterRequest::StartMaintenance and
-/// MasterRequest::StopMaintenance.
+/// Converts an order that the masters or a host execute to an intervention in the simulated
+/// cluster. A maintenance intervention covers MasterRequest::UpdateMaintenanceSchedule,
+/// MasterRequest::StartMaintenance and MasterRequest::StopMaintenance.
 fn intervention(order: &Order, cx: &Context<'_>) -> Option<Intervention> {
     let ask = Intervention::Ask;
     Some(match order {
@@ -127,7 +129,8 @@ fn intervention(order: &Order, cx: &Context<'_>) -> Option<Intervention> {
 
 impl SimulatedOperator {
     pub(super) fn give(&mut self, cx: &mut Context<'_>, order: Order, overview: &Overview) {
-        // A backup has only what the masters have stored.
+        // A backup contains only what the masters have stored, so skip the order while the
+        // scheduler has pending writes.
         if order == Order::Backup && !cx.is_stored() {
             return;
         }

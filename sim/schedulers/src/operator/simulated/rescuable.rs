@@ -1,7 +1,9 @@
-//! The app scheduler, wrapped with a copy of its stored entries.
+//! A wrapper around the app scheduler that keeps a copy of its stored entries, so that a rescue
+//! (restoring the masters from a backup) can be simulated.
 //!
 //! A rescue replaces the entries with those of a backup, and the next leader starts from them. That
-//! is all that the scheduler sees of a rescue. The masters' own records are not rolled back.
+//! is the only effect of a rescue that the scheduler can observe. The masters' own records are not
+//! rolled back.
 
 use crate::successor;
 use std::sync::Arc;
@@ -22,7 +24,7 @@ pub(crate) enum Input {
 
 #[derive(Debug)]
 pub(crate) struct Rescuable {
-    /// The scheduler, or `None` from a rescue until this leader has stepped down.
+    /// The scheduler. It is `None` between a rescue and the moment at which this leader steps down.
     services: Option<Services>,
     entries: Entries,
     config: Config,
@@ -37,7 +39,8 @@ impl Rescuable {
         &self.entries
     }
 
-    /// What a new leader would show differently, if it started from the entries now.
+    /// Restores a scheduler from the stored entries, and describes how it differs from the live
+    /// scheduler. `None` if there is no difference.
     pub fn unstored(&self, now: Now) -> Option<String> {
         let live = self.services.as_ref()?;
         let next = successor::restore(&self.config, now, &self.entries);

@@ -1,5 +1,5 @@
-//! Stops the random orders at a set time, and later gives one chosen order. The prediction test
-//! queries its tools in between.
+//! Stops the random orders at a set time, and later gives one chosen order. In between, the
+//! prediction test asks the tools under test what that order will do.
 
 use super::rescuable::{Input, Rescuable};
 use super::{Context, Settings, SimulatedOperator, apps, observe};
@@ -14,12 +14,13 @@ use tepui_sim::framework::Schedulers;
 
 pub use super::apps::{definition, is_broken};
 
-/// What the operator does instead of the usual ending.
+/// A script that replaces the operator's usual final phase of repairs and cleanup.
 #[derive(Clone, Debug)]
 pub struct Script {
     /// When the random orders end.
     pub until: Duration,
-    /// The last order and its time. The operator promotes the canaries of its apps.
+    /// The final order, and when it is given. The operator then promotes any canaries of the apps
+    /// that the order changes.
     pub last: Option<(Duration, Order)>,
 }
 
@@ -35,7 +36,8 @@ impl Script {
     }
 }
 
-/// The scheduler in the logic of a leader that this operator uses.
+/// Extracts the app scheduler from a leader's type-erased logic. `None` if the logic is not the one
+/// that this operator uses.
 #[must_use]
 pub fn services_of(logic: &dyn Any) -> Option<&Services> {
     logic.downcast_ref::<Rescuable>()?.services()
@@ -51,11 +53,12 @@ pub fn overview(leader: &Services, hosts: &[HostRow]) -> Overview {
 #[derive(Debug)]
 pub(super) struct Scripted {
     script: Script,
-    /// The apps of the last order, once it is given.
+    /// The apps that the final order changes. Empty until that order is given.
     changed: Vec<PathId>,
-    /// The term in which the settings were stored, and the missing volumes that were stored in it.
+    /// The term in which the scheduler's settings were stored, and the missing volumes that were
+    /// stored in that term.
     stored: Option<(u64, BTreeSet<Arc<str>>)>,
-    /// The moves that were stored last.
+    /// The tasks that were most recently stored as moving.
     moving: BTreeSet<TaskId>,
 }
 

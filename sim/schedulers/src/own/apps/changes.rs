@@ -15,7 +15,7 @@ use tepui_sim::units::show_duration;
 
 /// The maximum number of step results that are listed, because a step may repeat indefinitely.
 const FINDINGS_MAX: usize = 100;
-/// How soon a user promotes canaries that are ready.
+/// The longest time until a simulated user promotes canaries that are ready.
 const PROMOTES_WITHIN: Duration = Duration::from_secs(1);
 
 /// The purpose of a request.
@@ -36,7 +36,7 @@ struct Open {
     apps: BTreeSet<PathId>,
     /// False if the scheduler had these definitions already.
     has_effect: bool,
-    /// The root's version before the step.
+    /// The version of the root group before the step.
     after: Version,
     /// Whether the scenario deliberately deploys a program that does not work.
     is_meant_to_fail: bool,
@@ -54,7 +54,8 @@ impl Open {
                 && matches!(one.outcome, Outcome::Failed | Outcome::Reverted(_))
         });
         let took = show_duration(took);
-        // An app that stays in its failed state is worse than one that was rolled back.
+        // If several apps have failed, report one that was not rolled back, because that is the
+        // worse outcome.
         match failures.max_by_key(|one| one.outcome == Outcome::Failed) {
             Some(one) if one.outcome == Outcome::Failed => {
                 (format!("failed after {took}. {}", one.why), true)
@@ -71,10 +72,11 @@ impl Open {
 
 #[derive(Debug, Default)]
 pub(super) struct Changes {
-    /// The steps that wait for earlier requests, by their index, and since when.
+    /// The steps that are due but wait for earlier requests: the index of each step, and since when
+    /// it has been waiting.
     pub due: VecDeque<(usize, Duration)>,
     open: Vec<Open>,
-    /// Whether a [`Due::Promote`] is planned.
+    /// Whether a [`Due::Promote`] wake-up is scheduled.
     is_watching: bool,
     pub done: u64,
     pub longest: Duration,
@@ -89,7 +91,7 @@ impl Changes {
     pub fn record(&mut self, cx: &mut Context<'_>, demand: String, found: String, is_broken: bool) {
         cx.note(|| format!("{demand}: {found}"));
         cx.gauge("deployments".into(), self.open.len());
-        // The first failure is kept in any case, because it decides the verdict.
+        // The first failure is kept even if the list is full, because it decides the verdict.
         let is_first = is_broken && self.findings.iter().all(|one| one.broken_at.is_none());
         if is_first || self.findings.len() < FINDINGS_MAX {
             self.findings.push(Finding {
@@ -252,17 +254,20 @@ impl AppUsers {
             return;
         }
         let is_step = matches!(one.label, Label::Step);
-        // The first attempt may have made the change.
+        // If the request was retried, its first attempt may have made the change, even if the retry
+        // reports no change.
         if is_step && let Some(open) = self.changes.open.last_mut() {
             open.has_effect |= one.was_repeated;
         }
         let why = match one.answer {
-            // The first attempt of this rollback has ended the deployment.
+            // This rollback was retried, and its first attempt has already ended the deployment.
+            // That is not an error.
             Ok(Err(Error::NoDeployment(_))) if one.was_repeated => None,
             Ok(Err(error)) => Some(refusal(&error)),
             Err(why) => Some(why),
             Ok(Ok(reply)) => {
-                // A group's deployment also has the apps that it removes.
+                // Take the apps from the deployment, because deploying a group also affects the
+                // apps that it removes.
                 if let (Reply::Changed(changed), true) = (reply, is_step)
                     && let Some(open) = self.changes.open.last_mut()
                 {

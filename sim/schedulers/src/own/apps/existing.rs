@@ -6,7 +6,7 @@ use tepui_core::ids::TaskId;
 use tepui_core::model::TaskState;
 use tepui_services::{App, PathId, Task};
 
-/// What the program of an instance does at the beginning.
+/// The state of an instance's program at the start of the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition {
     /// The program is ready.
@@ -36,7 +36,7 @@ impl Condition {
     }
 }
 
-/// An instance that runs at the beginning.
+/// An instance that is already running at the start of the run.
 #[derive(Clone, Debug)]
 pub struct Existing {
     /// The scheduler's record of the instance.

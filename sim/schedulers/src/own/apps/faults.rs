@@ -10,12 +10,12 @@ use tepui_sim::replicated::{Process, Program};
 #[derive(Debug, Default)]
 pub(super) struct Faults {
     pub bad_hosts: BadHosts,
-    /// Until when the checks of each app fail.
+    /// For each app, the time until which its checks fail.
     failing_checks: BTreeMap<PathId, Duration>,
 }
 
 impl Faults {
-    /// Changes the program of a process that starts now.
+    /// Applies the active faults to the program of a process that is starting.
     pub fn apply(&self, app: &PathId, process: &Process, program: &mut Program) {
         self.bad_hosts.apply(process, program);
         if let Some(until) = self.failing_checks.get(app) {

@@ -44,7 +44,8 @@ pub struct AppScript {
     pub config: Config,
     /// How many agents the cluster has.
     pub agents: usize,
-    /// The first definitions. With `placed`, each app has only its placed instances here.
+    /// The initial definitions. With `placed`, each app is scaled down to its placed instances
+    /// here, and `rest` adds the others.
     pub first: Vec<Change>,
     /// The change that adds the remaining instances, once the placed instances are ready.
     pub rest: Option<Change>,
@@ -60,7 +61,7 @@ pub struct AppScript {
     pub behave: BTreeMap<PathId, Behaviour>,
     /// The steps, by their index in the scenario.
     pub steps: BTreeMap<usize, AppOrder>,
-    /// The steps that begin only when the deployments of earlier ones are done.
+    /// The steps that begin only when the deployments of earlier steps are complete.
     pub waiting_steps: BTreeSet<usize>,
     /// The secrets that the definitions name.
     pub secrets: SecretVersions,
@@ -68,7 +69,7 @@ pub struct AppScript {
     pub hints: Vec<String>,
     /// How many instances of each app must be ready.
     pub serving: BTreeMap<PathId, u32>,
-    /// The node from which instances must be reachable.
+    /// The node from which an instance must be reachable to count as ready.
     pub clients_at: Option<String>,
 }
 
@@ -102,7 +103,7 @@ impl Default for AppSettings {
 }
 
 impl AppSettings {
-    /// The settings that `config` has.
+    /// Extracts the settings from `config`.
     #[must_use]
     pub fn of(config: &Config) -> AppSettings {
         AppSettings {
@@ -113,7 +114,7 @@ impl AppSettings {
         }
     }
 
-    /// The scheduler with these settings, and the users who follow `script`.
+    /// Builds the scheduler with these settings, together with simulated users who follow `script`.
     #[must_use]
     pub fn logic(mut self, mut script: AppScript) -> ReplicatedLogic {
         script.config.min_uptime = self.min_uptime;
@@ -126,15 +127,15 @@ impl AppSettings {
 
 #[derive(Debug)]
 enum Due {
-    /// The next check whether the agents of placed instances have registered.
+    /// Check again whether the agents of the placed instances have registered.
     Start,
     /// The process becomes healthy, or hangs.
     Health(TaskId),
-    /// The next check whether canaries are waiting for promotion.
+    /// Check again whether canaries are waiting for promotion.
     Promote,
-    /// The next request for the moves of the evacuation with this id.
+    /// Repeat the request to move the tasks of the evacuation with this id.
     Moves(u64),
-    /// A probe of the leader of this term times out.
+    /// A probe times out. The number is the term of the leader that requested it.
     Timeout(u64, ProbeResult),
 }
 
@@ -255,7 +256,8 @@ impl Users for AppUsers {
     }
 
     fn on_call(&mut self, cx: &mut Context<'_>, _term: u64, call: &Call) {
-        // No event reports the kill of a task that the scheduler has already given up.
+        // The scheduler emits no event when it kills a task that it no longer tracks, so add a note
+        // to the timeline here.
         if let Call::Kill { task_id, .. } = call
             && (cx.leader())
                 .is_some_and(|leader| leader.task(&Task::instance_of(task_id)).is_none())
@@ -266,13 +268,14 @@ impl Users for AppUsers {
 
     fn on_leader(&mut self, cx: &mut Context<'_>, term: u64) {
         cx.request_in(term, Request::Secrets(self.script.secrets.clone()));
-        // Only a run from a snapshot has the settings of a real scheduler, which an export may
-        // need.
+        // Store the settings only in a run from a snapshot. Only such a run uses the settings of a
+        // real scheduler, and an export of the cluster may need them.
         if self.script.existing.is_some() {
             cx.request_in(term, Request::StoreSettings);
         }
         self.requests.on_leader(cx);
-        // The earlier leader may have stored the end of a deployment, and not reported it.
+        // The previous leader may have stored the completion of a deployment without reporting it,
+        // so check now whether the next step can start.
         self.proceed(cx);
     }
 
@@ -323,8 +326,8 @@ impl Users for AppUsers {
 
     fn missing(&self, cx: &Context<'_>) -> Option<String> {
         let not_accepted = || "a change has not been accepted yet".to_owned();
-        // Skip a step that waits for an earlier deployment, because that deployment is reported
-        // instead.
+        // If the next step is waiting for an earlier deployment, do not report the step. The
+        // unfinished deployment is reported instead.
         let is_due = |(index, _): &(usize, Duration)| !self.script.waiting_steps.contains(index);
         let is_idle = self.requests.is_empty() && !self.changes.due.front().is_some_and(is_due);
         (self.start.missing(cx))

@@ -1,5 +1,5 @@
-//! Sends the scheduler's part of `tepui drain --start-first`: repeats the request for the moves
-//! until no task that can move is left on the agents.
+//! Simulates the scheduler requests of `tepui drain --start-first`: repeats the request to move
+//! tasks until no movable task is left on the agents.
 
 use super::{AppUsers, Context, Due, refusal};
 use std::collections::BTreeMap;
@@ -10,18 +10,19 @@ use tepui_services::{Answer, PathId, Request, Services};
 use tepui_sim::replicated::{Evacuation, Intervention};
 use tepui_sim::units::show_duration;
 
-/// The same interval as in `tepui drain`, which repeats its request because a move is only a lease.
+/// The same interval as in `tepui drain`. The request must be repeated, because the scheduler
+/// treats a move as a lease that expires.
 const REPEAT_EVERY: Duration = Duration::from_millis(250);
 const MOVES_AT_ONCE: usize = 500;
 
 #[derive(Debug)]
 struct Open {
     evacuation: Evacuation,
-    /// The tasks of this round that have not ended.
+    /// The tasks in the current batch of moves that have not terminated.
     leaving: Vec<TaskId>,
     /// The ids of the last requests.
     sent: Vec<u64>,
-    /// Why the scheduler rejected one of these requests.
+    /// Why the scheduler rejected one of the requests in `sent`.
     refused: Option<String>,
 }
 
@@ -76,7 +77,7 @@ pub(super) struct Moves(BTreeMap<u64, Open>);
 
 impl Moves {
     pub fn on_answer(&mut self, id: u64, result: &Result<Answer, Failure>) {
-        // A request that has reached no leader is repeated anyway.
+        // Ignore a request that reached no leader, because it is repeated anyway.
         let Ok(Err(error)) = result else {
             return;
         };

@@ -17,8 +17,8 @@ use tepui_sim::scenario::Behaviour;
 
 /// Finds the behaviour of each task.
 ///
-/// A rollback stores an old definition under a new version, so a behaviour belongs to all
-/// definitions that have the same tasks.
+/// Behaviours are not looked up by version, because a rollback stores an old definition under a new
+/// version. Instead, all definitions that produce the same tasks share one behaviour.
 #[derive(Debug, Default)]
 pub(super) struct Programs {
     known: BTreeMap<PathId, Vec<(Arc<App>, Behaviour)>>,
@@ -57,7 +57,8 @@ impl Programs {
         behave: &BTreeMap<PathId, Behaviour>,
     ) {
         for (id, behaviour) in behave {
-            // The current definition may not have started a process yet.
+            // Record the behaviour of the current definition before `newest` is overwritten. It is
+            // normally recorded when a process starts, which may not have happened yet.
             if let Some(view) = leader.app(id) {
                 self.behaviour(script, &view.definition.app);
             }

@@ -28,7 +28,8 @@ struct Instance {
     serves: bool,
 }
 
-/// The state of a `serving` assertion, once enough instances have been ready.
+/// The state of a `serving` assertion. Tracking starts when enough instances are ready for the
+/// first time.
 #[derive(Debug)]
 struct Watched {
     /// When enough instances were first ready, and how many faults had started by then.
@@ -39,8 +40,8 @@ struct Watched {
 }
 
 impl Watched {
-    /// The result of the assertion. With `needs_fault`, it counts as tested only if a fault started
-    /// later.
+    /// The result of the assertion. With `needs_fault`, the assertion counts as tested only if a
+    /// fault started after enough instances were ready.
     fn result(&self, cx: &Context<'_>, needs_fault: bool) -> (Option<Duration>, String) {
         let (fewest, (at, faults)) = (self.fewest, self.since);
         let since = show_duration(at);
@@ -65,7 +66,8 @@ pub(super) struct Serving {
     instances: BTreeMap<TaskId, Instance>,
     counts: BTreeMap<PathId, usize>,
     watched: BTreeMap<PathId, Watched>,
-    /// The instances of each app as of the last answer, for times without a leader.
+    /// The target instance count of each app as of the last response. It is used while there is no
+    /// leader.
     defined: BTreeMap<PathId, usize>,
     /// The apps that had not converged at the start, each with the number of instances that were
     /// ready then.
@@ -86,7 +88,8 @@ fn lacks_agents(cx: &Context<'_>, view: &AppView, script: &AppScript) -> bool {
     if leader.queue_entry(now, &app.id).is_none() {
         return false;
     }
-    // The queue also counts agents that an operator has drained or deactivated.
+    // The scheduler's queue also counts agents that an operator has drained or deactivated, so
+    // check whether a usable agent lacks a task.
     let usable = cx.usable_agents();
     let census = Census::new(&app.constraints);
     let covered = BTreeSet::from_iter(view.tasks.values().map(|task| &task.agent.id));
@@ -249,11 +252,12 @@ impl Serving {
             let found: Vec<String> = views.iter().filter_map(one).take(APPS_SHOWN).collect();
             (!found.is_empty()).then(|| found.join(" "))
         };
-        // A task that the scheduler has given up may still be ready, but will be killed. This count
-        // visits every task, so it is computed only when nothing else is missing.
+        // Count only ready instances that the scheduler still tracks. A task that it has given up
+        // may still be ready, but will be killed. This count visits every task, so it is computed
+        // only when nothing else is missing.
         let lasting = |view: &AppView| {
-            // The instances of an exempt app may be ready for a while before the scheduler counts
-            // them.
+            // For an exempt app, count all ready instances, because they may be ready for a while
+            // before the scheduler counts them.
             if self.excused.contains_key(&view.definition.app.id) {
                 return self.count(&view.definition.app.id);
             }

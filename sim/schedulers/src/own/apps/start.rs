@@ -14,7 +14,8 @@ use tepui_sim::replicated::{Finding, Process};
 
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// How long the first definitions wait for agents without placed instances, which may be down.
+/// How long the initial deployment waits for agents that have no placed instances. The wait is
+/// limited because such agents may be down.
 const BOOT_TAKES: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -23,7 +24,7 @@ enum Phase {
     #[default]
     Waiting,
     Placing,
-    /// The apps receive their other instances.
+    /// The apps are being scaled up from their placed instances to their full size.
     Growing,
     Done,
 }
@@ -34,7 +35,7 @@ pub(super) struct Start {
     /// How many placed instances have not started yet, by app and agent. Empty and zero entries are
     /// removed.
     left: BTreeMap<PathId, BTreeMap<NodeIndex, usize>>,
-    /// The first instance that started on another agent.
+    /// The time and description of the first placed instance that started on the wrong agent.
     misplaced: Option<(Duration, String)>,
 }
 
@@ -48,7 +49,8 @@ impl Start {
         let Some(hosts) = self.left.get_mut(app) else {
             return false;
         };
-        // After a failover the scheduler chooses the agents itself.
+        // After a failover, the scheduler chooses the agents itself, so the instance may start on
+        // an agent that `placed` does not list.
         let host = if hosts.contains_key(&process.host) {
             process.host
         } else {

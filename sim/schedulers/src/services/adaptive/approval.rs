@@ -10,7 +10,7 @@ use tepui_services::{AppView, Outcome, PathId, RolloutView, Services, Task, Vers
 
 const PROMISE: &str = "services.forced-changes-approve-nothing";
 
-/// What happened during the term of this leader.
+/// The approval state of the apps, as observed during the current leader's term.
 #[derive(Debug, Default)]
 pub struct Approvals {
     /// The apps that had canaries after the last step.
@@ -74,10 +74,12 @@ impl Approvals {
         let Some(unapproved) = self.unapproved.get(&app.id) else {
             return Ok(());
         };
-        // These timers run only while the leader has recent task states and is allowed to kill.
+        // The rollout's timers run only while the leader has up-to-date task states and is allowed
+        // to kill. So a running timer shows that the leader is in that state.
         let is_informed = rollout.time_left.is_some() || rollout.promotes_in.is_some();
         let serving = view.tasks.values().filter(|task| task.is_ready()).count();
-        // A new leader kills nothing before it has the list of secrets.
+        // Skip apps with secrets, because a new leader kills none of their tasks before it has
+        // received the list of secrets.
         let may_kill = is_informed && app.secrets.is_empty() && !app.is_resident();
         if !may_kill || serving <= view.instances as usize {
             return Ok(());
@@ -99,7 +101,8 @@ impl Approvals {
         let Some(unapproved) = self.unapproved.get(&scene.wanted.id) else {
             return Ok(());
         };
-        // A volume on which the new version has run keeps that version.
+        // Apps with volumes are exempt: once the new version has run on a volume, later tasks on
+        // that volume keep that version.
         if scene.deployment.is_some() || scene.wanted.is_resident() {
             return Ok(());
         }

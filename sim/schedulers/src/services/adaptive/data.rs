@@ -21,9 +21,10 @@ pub const KEEP_VOLUMES: Duration = Duration::from_secs(50);
 
 const KEPT: &str = "services.volumes-are-kept";
 const RESIZES: &str = "services.resizes-reserve-first";
-/// Kept volumes are reclaimed for a waiting app after 30 s on the leader's clock.
+/// The scheduler reclaims the retained volumes of removed apps when another app has waited 30 s for
+/// disk space. This is slightly less, because the leader's clock may drift.
 const WAITED: Duration = Duration::from_millis(29_500);
-/// The disk of an agent in the scenarios.
+/// The disk space of each agent in the scenarios.
 const DISK: Scalar = Scalar::from_units(420);
 
 type Key = Arc<str>;
@@ -32,18 +33,20 @@ type Key = Arc<str>;
 pub struct Data {
     /// The volumes that the leader showed after its last step.
     seen: BTreeMap<Key, VolumeView>,
-    /// The volumes that must not be lost: those that a ready process has used, and created spares.
+    /// The volumes that must not be lost: volumes that a ready process has used, and spare volumes
+    /// that were created successfully.
     precious: BTreeSet<Key>,
     /// The volumes that a leader has dropped for a valid reason.
     given_up: BTreeSet<Key>,
-    /// Since when each volume has belonged to no app.
+    /// For each volume that belongs to no app, when it was detached.
     left_at: BTreeMap<Key, Duration>,
     /// The volumes that an earlier leader detached from their app. A new leader keeps them for an
     /// hour.
     inherited: BTreeSet<Key>,
-    /// Since when too few tasks of an app's build have been ready.
+    /// For each app, since when too few tasks of its current build have been ready.
     waiting: BTreeMap<PathId, Duration>,
-    /// The volumes that the last request wipes, replaces and attaches.
+    /// The volumes that the last request wipes. The next two fields have the volumes that it
+    /// replaces and attaches.
     wiping: BTreeSet<Key>,
     replacing: BTreeSet<Key>,
     attaching: BTreeSet<Key>,
@@ -59,9 +62,9 @@ fn key_of(item: &Resource) -> Option<&Key> {
     labels.find_map(|(name, key)| (**name == *"instance").then_some(key))
 }
 
-/// Whether this is a spare volume that the master has offered, although its agent never created it.
-/// The real commands notice that when they fill it. Simulated users attach it unfilled, so they
-/// wipe it instead.
+/// Whether this is a spare volume that the master has offered although its agent never created it.
+/// The real `tepui volumes` commands detect that when they copy data into the volume. Simulated
+/// users attach a volume without copying data, so they must wipe such a volume instead.
 pub fn was_never_made(cx: &Context<'_>, volume: &VolumeView) -> bool {
     let has_had_task = !volume.sizes.is_empty();
     if has_had_task {
@@ -72,7 +75,7 @@ pub fn was_never_made(cx: &Context<'_>, volume: &VolumeView) -> bool {
     reserved.is_some_and(|all| all.iter().all(|item| key_of(item) != Some(&volume.key)))
 }
 
-/// The disk space of one instance.
+/// The disk space that one instance of the app needs.
 fn size(app: &App) -> Scalar {
     let volumes = app.persistent_volumes();
     Scalar::from_units(volumes.iter().map(|(_, one)| one.size_mib as u32).sum())
@@ -160,8 +163,8 @@ impl Data {
         self.note_use(cx, leader)
     }
 
-    /// Checks that no expired volume is still kept. Call this when the leader is idle, and its wall
-    /// clock has not jumped in its term.
+    /// Checks that every volume whose retention time has expired was deleted. Call this only when
+    /// the leader is idle, and its wall clock has not jumped during its term.
     pub fn none_is_late(&self, now: Wall) -> Verdict {
         for volume in self.seen.values() {
             if volume.state == VolumeState::Kept
@@ -176,7 +179,8 @@ impl Data {
         Ok(())
     }
 
-    /// Whether a volume has expired, or occupies space for which an app has waited long enough.
+    /// Whether the scheduler may delete a retained volume: either it has expired, or it occupies
+    /// disk space for which an app has waited long enough.
     fn may_go(
         &self,
         cx: &mut Context<'_>,
@@ -289,7 +293,7 @@ impl Data {
     }
 }
 
-/// Checks that a task with a volume is not killed for a replacement that cannot fit on its agent.
+/// Checks that a task with a volume is not killed if its replacement cannot fit on the same agent.
 pub fn kill(scene: &Scene<'_>, task: &Task, before: &Task) -> Verdict {
     let is_replaced = task.kill == Some(KillCause::Replaced) && task.reservation.is_some();
     let is_running = [task, before]

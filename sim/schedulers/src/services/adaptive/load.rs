@@ -10,14 +10,15 @@ use tepui_services::{AppView, PathId, Request, Services, Traffic, Version};
 
 pub const DOWN_AFTER: Duration = Duration::from_secs(4);
 pub const SLEEP_AFTER: Duration = Duration::from_secs(8);
-/// The load that one instance should have: requests per second, and thousandths of a CPU.
+/// The target load of one instance, in requests per second. The next constant is the target in
+/// thousandths of a CPU.
 pub const REQUESTS_EACH: u32 = 10;
 const CPU_EACH: u64 = 500;
 
 const PROMISE: &str = "services.scaling-follows-the-load";
 const TOKEN: u64 = 1;
 const EVERY: Duration = Duration::from_secs(2);
-/// The age at which a report is stale, and some time for the drift of the leader's clock.
+/// The age at which a load report is stale, plus a margin for the drift of the leader's clock.
 const STALE: Duration = Duration::from_millis(20_300);
 
 #[derive(Debug)]
@@ -25,12 +26,12 @@ struct Report {
     sent_at: Duration,
     answered_at: Option<Duration>,
     is_accepted: bool,
-    /// For a report of requests: the number of instances that the load needs.
+    /// For a report of request rates: the number of instances that the load needs.
     level: Option<u32>,
     /// For a report of CPU usage: the measured tasks.
     tasks: Vec<TaskId>,
     term: u64,
-    /// The versions of the apps that had no deployment.
+    /// The version of each app that had no deployment in progress.
     settled: BTreeMap<PathId, Version>,
 }
 
@@ -40,7 +41,8 @@ pub struct Load {
     is_started: bool,
     /// How many instances each app needs.
     level: u32,
-    /// Until when requests are not counted, and until when the oldest task is not measured.
+    /// The end times of two simulated gaps in the reports. Until the first, no request rates are
+    /// reported. Until the second, the CPU usage of the oldest task is not reported.
     gaps: [Duration; 2],
     /// The reports that may still be fresh, by request id.
     reports: BTreeMap<u64, Report>,
@@ -165,7 +167,8 @@ impl Load {
         let (Some(report), Some(leader)) = (self.reports.get(&id), cx.leader()) else {
             return Ok(());
         };
-        // After a longer time, later reports may have had their effects.
+        // Check only a report that was answered promptly. Otherwise, later reports may already have
+        // changed the instance count.
         let is_prompt = cx.now() < report.sent_at + EVERY / 2 && cx.term() == Some(report.term);
         if !report.is_accepted || !is_prompt {
             return Ok(());
@@ -233,7 +236,8 @@ impl Load {
         }
         let is_measured = |id: &&TaskId| fresh.clone().any(|one| one.tasks.contains(id));
         let measured = before.tasks.keys().filter(is_measured).count();
-        // An instance without a task has no load.
+        // An instance without a task has no CPU usage to measure, so require measurements only for
+        // existing tasks.
         let placed = before
             .tasks
             .values()
@@ -255,7 +259,7 @@ impl Load {
     /// faults are healed.
     pub fn difference(&self, view: &AppView) -> Option<String> {
         let app = &view.definition.app;
-        // A suspended app does not scale.
+        // An app that is suspended (scaled to zero) is not autoscaled.
         if app.instances == 0 {
             return None;
         }

@@ -8,10 +8,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tepui_services::{AppView, PathId, Version};
 
-/// If two reports are further apart than this, another report may have arrived between them.
+/// If two observed reports are further apart than this, the leader may have received another report
+/// between them, so they do not count as consecutive.
 const GAP_MAX: Duration = Duration::from_secs(3);
 
-/// A report of requests that the leader has accepted.
+/// A report of request rates that the leader has accepted.
 #[derive(Clone, Copy, Debug)]
 pub struct Accepted {
     pub term: u64,
@@ -24,7 +25,8 @@ pub struct Accepted {
 /// Consecutive reports that all allow the same scale-down.
 #[derive(Debug)]
 struct Lull {
-    /// The term, the app's version, its instances, and whether the reports allow it to sleep.
+    /// What must be the same for all reports in the series: the term, the app's version, its
+    /// instance count, and whether the load allows it to sleep (scale to zero).
     setting: (u64, Version, u32, bool),
     since: Duration,
     latest: Duration,
@@ -34,8 +36,8 @@ struct Lull {
 pub struct Reactions(BTreeMap<PathId, Lull>);
 
 impl Reactions {
-    /// Checks the reaction to a report. `view` is an app without a deployment, after the report.
-    /// The leader must have reconciled its tasks.
+    /// Checks the reaction to a report. `view` is the app's state after the report. The app must
+    /// have no deployment, and the leader must have reconciled its tasks.
     pub fn on_report(&mut self, view: &AppView, report: Accepted) -> Verdict {
         let app = &view.definition.app;
         let count = view.instances;
@@ -49,7 +51,7 @@ impl Reactions {
         };
         let least = match rules.requests {
             Some(_) => level.min(rules.max),
-            // A request wakes every app.
+            // Even an app that does not scale by request rate must wake up when a request arrives.
             None => level.min(1),
         };
         if count < least {
@@ -58,7 +60,8 @@ impl Reactions {
         }
         let may_shrink = count > level.max(rules.min).max(1);
         let may_sleep = count == 1 && level == 0 && rules.min == 0;
-        // CPU usage is unknown while a task is not ready.
+        // Do not require a scale-down of an app that scales by CPU, because its CPU usage is
+        // unknown while a task is not ready.
         if rules.cpu.is_some() || !(may_shrink || may_sleep) {
             return Ok(());
         }

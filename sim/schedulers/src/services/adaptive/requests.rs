@@ -58,7 +58,8 @@ fn autoscale(rng: &mut Rng) -> Autoscale {
     }
 }
 
-/// Changes a definition that is about to be sent.
+/// Adds random adaptive settings, such as canaries, deadlines and autoscaling, to a definition that
+/// is about to be sent.
 pub fn equip(app: &mut App, leader: &Services, rng: &mut Rng) {
     let stored = leader.app(&app.id).map(|view| view.definition);
     let is_rebuilt = stored.as_ref().is_none_or(|one| one.app.env != app.env);
@@ -94,7 +95,7 @@ pub fn equip(app: &mut App, leader: &Services, rng: &mut Rng) {
     }
 }
 
-/// What [`equip`] has set, for the timeline.
+/// Describes the settings that [`equip`] has added, for the timeline.
 pub fn describe(app: &App) -> String {
     let rollout = (app.rollout != Rollout::default()).then(|| format!(", {:?}", app.rollout));
     let autoscale = app.autoscale.map(|rules| format!(", {rules:?}"));
@@ -146,15 +147,15 @@ impl Adaptive {
         }
     }
 
-    /// After all faults are healed: returns the request that unblocks an app, or `Break(None)` to
-    /// let a deadline pass.
+    /// Called after all faults are healed. Returns the request that unblocks an app, or
+    /// `Break(None)` if the users should wait for a deadline to pass.
     pub fn settle(
         &self,
         cx: &Context<'_>,
         leader: &Services,
         is_removing: bool,
     ) -> ControlFlow<Option<Request>> {
-        // Spare volumes are never reclaimed automatically.
+        // Spare volumes are never reclaimed automatically, so the users must wipe them.
         let is_unwanted = |one: &VolumeView| match one.state {
             VolumeState::Attached => super::data::was_never_made(cx, one),
             VolumeState::Spare => true,

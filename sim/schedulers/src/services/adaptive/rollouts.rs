@@ -15,19 +15,20 @@ use tepui_services::{
 
 const CANARIES: &str = "services.canaries-wait";
 const RETURNS: &str = "services.failed-upgrades-return";
-/// A little less than the lease of a move.
+/// How long a move request certainly stays in effect. This is slightly less than the scheduler's
+/// lease on a move.
 const MOVE_HOLDS: Duration = Duration::from_secs(55);
 
 #[derive(Debug, Default)]
 pub struct Rollouts {
-    /// The deployments of the leader's last step.
+    /// The deployments that were in progress after the leader's last step.
     open: Vec<Arc<Deployment>>,
     /// The deployments that need no promotion: those that a user has promoted, and rollbacks.
     free: BTreeSet<DeploymentId>,
     paused: BTreeSet<DeploymentId>,
     /// The configurations of good builds whose deployments have succeeded.
     proven: BTreeSet<(PathId, Version)>,
-    /// The moves that this leader has accepted, with the times of their requests.
+    /// The tasks whose moves the current leader has accepted, each with the time of the request.
     moves: BTreeMap<TaskId, Duration>,
     /// When the last request was sent, if that was during the term of this leader.
     sent_at: Option<Duration>,
@@ -64,12 +65,13 @@ impl Rollouts {
         }
     }
 
-    /// Whether a user has paused the deployment, and has not asked to resume or undo it.
+    /// Whether a user has paused the deployment, and has not asked to resume it or roll it back.
     pub fn stays_paused(&self, id: &DeploymentId) -> bool {
         self.paused.contains(id) && !self.is_undoing
     }
 
-    /// Whether a deployment of the last step was to replace the app's tasks.
+    /// Whether the deployment, as it was after the leader's last step, includes replacing the app's
+    /// tasks.
     pub fn replaced_tasks(&self, id: &DeploymentId, app: &PathId) -> bool {
         let found = self.open.iter().filter(|one| one.id == *id);
         let mut actions = found.flat_map(|one| one.steps.iter().flatten());
@@ -98,7 +100,8 @@ impl Rollouts {
         }
     }
 
-    /// The proven version that the deployment replaces by another build.
+    /// The app's definition before the deployment, if that definition was deployed successfully and
+    /// the deployment replaces it with another build.
     fn replaced<'a>(&self, deployment: &'a Deployment, id: &PathId) -> Option<&'a Definition> {
         let app = deployment.apps.iter().find(|app| app.id == *id)?;
         let (before, after) = app.before.as_ref().zip(app.after.as_ref())?;
@@ -127,7 +130,8 @@ impl Rollouts {
             failed_deployment.outcome,
             Outcome::Reverted(_) | Outcome::Failed
         ) {
-            // A change that deploys no other build keeps a promotion.
+            // If the deployment was superseded by a change with the same build, its promotion
+            // carries over to the new deployment.
             let is_same = before.is_some_and(|old| build_of(&old.definition.app) == build_of(app));
             if self.is_undoing || (is_same && self.free.contains(&failed_deployment.deployment)) {
                 self.free.extend(failed_deployment.successor.clone());
@@ -139,7 +143,8 @@ impl Rollouts {
             .open
             .iter()
             .find(|one| one.id == failed_deployment.deployment);
-        // An app that the deployment removed is restored unchanged.
+        // If the deployment had removed the app, the app is restored unchanged, so there is nothing
+        // to check.
         let Some((failed, before)) = failed.zip(before) else {
             return Ok(());
         };
@@ -181,7 +186,8 @@ impl Rollouts {
             .filter(|one| is_alive(one))
             .filter(|one| earlier.contains_key(&one.id))
             .count();
-        // The replacement of a task that has terminated may have been directed to this agent.
+        // Skip the check if another move was requested recently. That task may have terminated
+        // since, and its replacement may legitimately start on this agent.
         let has_other_moves = self
             .moves
             .iter()
@@ -214,7 +220,7 @@ impl Rollouts {
         }
         let lives = scene.truth.lives.values();
         let mut served = lives.filter(|life| build_of(&life.app) == build && life.has_served());
-        // The leader's clock may drift.
+        // Allow for drift of the leader's clock.
         let is_promoted = app.rollout.auto_promote.is_some_and(|after| {
             served.any(|life| life.launched_at + after.mul_f64(0.99) <= scene.now)
         });

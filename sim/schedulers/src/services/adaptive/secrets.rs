@@ -21,20 +21,21 @@ const NAME: &str = "password";
 #[derive(Debug)]
 pub struct Secrets {
     rng: Rng,
-    /// How many previous values the masters keep.
+    /// How many previous values of the secret the masters keep.
     keep: u64,
     version: u64,
     bad: BTreeSet<u64>,
-    /// The request that announces the current version, and its term, until that is answered.
+    /// The id and the term of the pending request that announces the current version to the leader.
     announcing: Option<(u64, u64)>,
     /// The term whose leader has received the current version.
     announced: Option<u64>,
     /// The apps that users have restarted themselves.
     restarted: BTreeSet<PathId>,
-    /// The configurations that were created by a restart for the current version, if that version
-    /// is bad.
+    /// The app configurations that were created by restarting an app for the secret's current
+    /// version. Only tracked if that version is bad.
     restarts: BTreeSet<(PathId, Version)>,
-    /// The configurations to which the scheduler claims to have rolled back such a restart.
+    /// The configurations to which the scheduler reports having rolled back after a restart in
+    /// `restarts` failed.
     recovered: BTreeSet<(PathId, Version)>,
     /// The apps for which any restart was rolled back.
     reverted: BTreeSet<PathId>,
@@ -79,7 +80,8 @@ impl Secrets {
         self.version.saturating_sub(self.keep).max(1)..self.version
     }
 
-    /// Whether apps use the secret, and all of them have finished with its current version.
+    /// Whether some apps use the secret, and all of them have finished reacting to its current
+    /// version.
     fn is_settled(&self, cx: &Context<'_>) -> bool {
         let Some(leader) = cx.leader() else {
             return false;
@@ -92,7 +94,8 @@ impl Secrets {
 
     pub fn on_wake(&mut self, cx: &mut Context<'_>) {
         let changes = if cx.is_healed() {
-            // A bad value stays for a while, so that its restart can fail.
+            // Replace a bad value only rarely, so that the restart that it triggers has time to
+            // fail.
             self.bad.contains(&self.version) && self.rng.chance(1, 12)
         } else {
             self.is_settled(cx) && self.rng.chance(1, 2)

@@ -10,7 +10,8 @@ use tepui_services::{CheckId, ProbeOutcome, Response};
 
 /// A duration that is longer than any experiment.
 pub const NEVER: Duration = Duration::from_secs(1_000 * 86_400);
-/// The HTTP status of a readiness check once the process is ready. Until then it is 200.
+/// The HTTP status that a readiness check receives once the process is ready. Until then the status
+/// is 200.
 pub const READY: u16 = 204;
 
 const RESOURCES: &str = "cpus:32;mem:8192;disk:1000;ports:[10000-10100,31000-31099]";
@@ -23,7 +24,7 @@ pub struct Program {
     pub ready_after: Duration,
     pub exits_after: Duration,
     pub exit: TaskState,
-    /// The time from the signal until the process exits.
+    /// The time from the kill signal until the process exits.
     pub stops_after: Duration,
 }
 
@@ -115,9 +116,9 @@ pub struct Host {
     pub rack: &'static str,
     /// The host's total resources, including reservations and volumes.
     pub total: Resources,
-    /// The state that the master reports for the host's tasks while the host is away.
+    /// If the host is disconnected, the state that the master reports for its tasks.
     pub away: Option<TaskState>,
-    /// A deactivated agent sends no offers.
+    /// Whether the agent is active. The resources of a deactivated agent are not offered.
     pub is_active: bool,
     pub unavailability: Option<Unavailability>,
 }
@@ -126,7 +127,8 @@ pub struct Cluster {
     pub framework_id: FrameworkId,
     pub hosts: Vec<Host>,
     pub processes: BTreeMap<TaskId, Process>,
-    /// The task state that is reported for each agent id that no longer belongs to a host.
+    /// For each agent id that no longer belongs to a host, the state that the master reports for
+    /// its tasks.
     pub retired: BTreeMap<AgentId, TaskState>,
     /// Whether `ACCEPT` calls are lost on their way.
     pub loses_accepts: bool,
@@ -168,7 +170,7 @@ impl Cluster {
         index
     }
 
-    /// Lets only this host send offers.
+    /// Deactivates all other hosts, so that only this host's resources are offered.
     pub fn activate_only(&mut self, index: usize) {
         for (other, host) in self.hosts.iter_mut().enumerate() {
             host.is_active = other == index;
@@ -205,7 +207,7 @@ impl Cluster {
         volumes.any(|volume| volume.id.starts_with(key))
     }
 
-    /// The sum over all hosts, in whole units.
+    /// The total reserved amount of the resource `name` on all hosts, in whole units.
     pub fn reserved(&self, name: &str) -> i64 {
         let each = self
             .hosts
@@ -272,7 +274,7 @@ impl Cluster {
         offers
     }
 
-    /// The next time at which a process changes, or a filter ends.
+    /// The next time at which a process changes its state, or an offer filter expires.
     pub(super) fn next_change(&self, now: Duration) -> Duration {
         let processes = self.processes.values().map(|process| process.next().0);
         let filters = self.filters.values().map(|(_, until)| *until);

@@ -21,7 +21,8 @@ pub fn require(holds: bool, rule: &str) -> Checked {
 }
 
 impl Bench {
-    /// Asserts that the condition first holds between two times, counted from the start.
+    /// Asserts that the condition first becomes true between two times, counted from the start of
+    /// the experiment.
     pub fn between(
         &mut self,
         [earliest, latest]: [Duration; 2],
@@ -40,7 +41,8 @@ impl Bench {
         }
     }
 
-    /// Asserts that the condition first holds at this time, counted from the start.
+    /// Asserts that the condition first becomes true at `time`, counted from the start of the
+    /// experiment.
     pub fn at(&mut self, time: Duration, rule: &str, holds: impl Fn(&Bench) -> bool) -> Checked {
         self.between([time, time], rule, holds)
     }
@@ -64,7 +66,7 @@ impl Bench {
         self.at(time, rule, holds)
     }
 
-    /// Asserts that the condition first holds after this wait.
+    /// Asserts that the condition first becomes true after exactly `wait`.
     pub fn after(&mut self, wait: Duration, rule: &str, holds: impl Fn(&Bench) -> bool) -> Checked {
         self.at(self.now + wait, rule, holds)
     }
@@ -112,7 +114,7 @@ impl Bench {
         self.view(app).deployment.is_some()
     }
 
-    /// Whether the app's latest version has this build.
+    /// Whether the scheduler's latest version of the app has the same build as `app`.
     pub fn is_defined(&self, app: &App) -> bool {
         build_of(&self.view(app).definition.app) == build_of(app)
     }
@@ -183,7 +185,7 @@ impl Bench {
         apps.filter(|one| build_of(one) == build_of(app)).count()
     }
 
-    /// Whether the task is listed, and passes the test.
+    /// Whether the scheduler lists the task, and the task satisfies `test`.
     pub fn shows(&self, task_id: &TaskId, test: impl Fn(&Task) -> bool) -> bool {
         self.services.task(task_id).is_some_and(|task| test(task))
     }
@@ -213,7 +215,8 @@ impl Bench {
             .expect("the task's agent exists")
     }
 
-    /// Removes the events about deleted volumes, and returns their keys and causes.
+    /// Takes the recorded events about deleted volumes, and returns the key and the cause of each
+    /// deletion.
     pub fn take_deletions(&mut self) -> Vec<(Arc<str>, DeletionCause)> {
         let mut deletions = Vec::new();
         self.events.retain(|event| {

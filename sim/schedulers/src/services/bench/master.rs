@@ -27,7 +27,8 @@ fn parse_offer(id: &OfferId) -> (Role, usize) {
 }
 
 impl Launch {
-    /// The previous version of a secret that the task asks for.
+    /// The version of a secret to which the task is pinned, if the task requests a previous
+    /// version.
     pub fn pin(&self) -> Option<u64> {
         let mut labels = self.infos.last()?.labels.iter();
         let label = labels.find(|one| one.key.starts_with(SECRET_VERSION_LABEL))?;
@@ -36,7 +37,7 @@ impl Launch {
 }
 
 impl Bench {
-    /// A status as an agent sends it.
+    /// Builds a task status as an agent would send it.
     pub fn status(&self, task_id: &TaskId, state: TaskState) -> TaskStatus {
         let mut infos = self.launches.iter().flat_map(|launch| &launch.infos);
         let info = infos.find(|info| info.task_id == *task_id);
@@ -160,7 +161,8 @@ impl Bench {
                 for operation in operations {
                     self.apply(operation, &role, host)?;
                 }
-                // The master offers changed reservations again at once.
+                // Filter only the unreserved resources, because the master offers changed
+                // reservations again immediately.
                 let left = self.cluster.free(host)?.unreserved();
                 self.cluster
                     .filters
@@ -308,7 +310,7 @@ impl Bench {
         });
     }
 
-    /// Reports all tasks of the scheduler and of the agents.
+    /// Reconciles: reports the state of every task that the scheduler or an agent has a record of.
     pub fn reconcile(&mut self) -> Checked {
         let mut tasks = BTreeMap::from_iter(self.services.tasks());
         for (id, process) in &self.cluster.processes {

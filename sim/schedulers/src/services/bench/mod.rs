@@ -42,7 +42,7 @@ pub(super) const DAY: Duration = Duration::from_secs(86_400);
 const START: Wall = Wall(1_767_225_600_000);
 /// The maximum number of steps at one instant. More would indicate a busy loop.
 const STEPS_MAX: usize = 2_000;
-/// A short time that covers the gap between two requests for offers.
+/// A short duration that is longer than the scheduler's delay between two requests for offers.
 const MOMENT: Duration = Duration::from_millis(12);
 
 enum Input {
@@ -53,7 +53,7 @@ enum Input {
 pub(super) struct Launch {
     pub at: Duration,
     pub task: Arc<Task>,
-    /// The task, or each container of a pod.
+    /// The `TaskInfo` of the task or, for a pod, of each container.
     pub infos: Vec<Arc<TaskInfo>>,
 }
 
@@ -63,7 +63,8 @@ pub(super) struct Signal {
     pub grace: Option<Duration>,
 }
 
-/// The extremes of one app's tasks over all steps since [`Bench::measure`].
+/// The fewest ready tasks and the most tasks that one app has had in any step since
+/// [`Bench::measure`].
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Extremes {
     pub fewest_serving: usize,
@@ -97,7 +98,8 @@ pub(super) struct Bench {
     /// A subscriber to the scheduler's events, or `None` once the scheduler was restored from a
     /// backup.
     subscriber: Option<Subscriber>,
-    /// Whether the scheduler has done more than probing since the last [`Bench::audit`].
+    /// Whether the scheduler has done anything other than send probes since the last
+    /// [`Bench::audit`].
     has_news: bool,
 }
 
@@ -181,7 +183,7 @@ impl Bench {
         self.log.push(format!("{:?}: {text}", self.now));
     }
 
-    /// Replaces the leader by one that has not subscribed yet.
+    /// Replaces the leader with a new leader that has not subscribed yet.
     pub fn elect(&mut self) -> Checked {
         self.note("a new leader starts");
         self.term += 1;
@@ -190,7 +192,8 @@ impl Bench {
         let rng = self.rng.fork("leader");
         let restored = Services::restore(&self.config, self.clock(), self.term, rng, &self.entries);
         self.services = restored.map_err(|why| why.to_string())?;
-        // The list of secrets may arrive after the first step.
+        // A real leader may run its first step before the list of secrets arrives, so test both
+        // orders.
         if self.rng.chance(1, 2) {
             self.step(Services::on_tick)?;
         }
@@ -224,7 +227,7 @@ impl Bench {
         Ok(changes)
     }
 
-    /// Starts a leader with other settings.
+    /// Changes the scheduler's settings, and fails over to a leader that uses them.
     pub fn configure(&mut self, change: impl FnOnce(&mut Config)) -> Checked {
         change(&mut self.config);
         self.fail_over()
@@ -296,7 +299,7 @@ impl Bench {
         self.step(|services, now, step| services.on_event(now, event, step))
     }
 
-    /// Sends a request, and lets no time pass.
+    /// Sends a request without advancing time.
     pub fn ask(&mut self, request: Request) -> Checked<Answer> {
         let is_preview = matches!(
             request,
@@ -377,7 +380,8 @@ impl Bench {
                 .cluster
                 .next_change(self.now)
                 .min(deadline.unwrap_or(end));
-            // Treat a long wait as a pause of the whole cluster, so that it takes few steps.
+            // During a long wait, skip ahead as if the whole cluster were paused, so that the wait
+            // takes few steps.
             let left = end - self.now;
             let pause = if left > 5 * MINUTE {
                 left / 2

@@ -51,7 +51,7 @@ impl Bench {
         SECOND * self.number(low, high)
     }
 
-    /// The same app with a new build.
+    /// Returns a copy of the app with a new build, whose tasks behave like `program`.
     pub fn rebuilt(&mut self, app: &App, program: Program) -> App {
         let mut app = app.clone();
         app.env
@@ -138,13 +138,14 @@ impl Bench {
         self.change(put(&[app]))
     }
 
-    /// Puts the app, and waits until its deployment has ended.
+    /// Creates or replaces the app, and waits until its deployment has ended.
     pub fn deploy(&mut self, app: &App) -> Checked {
         self.put(app)?;
         self.finish(app)
     }
 
-    /// Waits until the app has no deployment, and only ready tasks of this build.
+    /// Waits until the app has no deployment, and all its tasks are ready and have the build of
+    /// `app`.
     pub fn finish(&mut self, app: &App) -> Checked {
         self.within(3 * MINUTE, "the deployment ends", |bench| {
             !bench.is_deploying(app)

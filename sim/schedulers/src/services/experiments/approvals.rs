@@ -26,8 +26,8 @@ pub(super) const ALL: &[Experiment] = &[
 
 const PROMOTE: Control = Control::Promote { force: false };
 
-/// Sets up a rolling update that is paused or waits for promotion, with three old tasks and one new
-/// task ready.
+/// Sets up a rolling update that is paused or waits for promotion, and in which three old tasks and
+/// one new task are ready.
 pub(super) fn hold(bench: &mut Bench, old: &App, phase: Phase) -> Checked<App> {
     let mut new = bench.rebuilt(old, Program::starts_after(SECOND));
     new.upgrade = strategy(100, 40);
@@ -421,7 +421,8 @@ fn pauses_replace_no_task(bench: &mut Bench) -> Checked {
     bench.put(&new)?;
     bench.control(&new, Control::Pause)?;
     bench.wait(2 * SECOND)?;
-    // The new strategy would allow kills.
+    // Change to an upgrade strategy that would allow killing old tasks. The pause must still
+    // prevent that.
     new.upgrade = strategy(0, 0);
     bench.put(&new)?;
     bench.wait(5 * SECOND)?;

@@ -179,7 +179,7 @@ fn unreachable_tasks_follow_their_strategy(bench: &mut Bench) -> Checked {
     let id = &task.id;
     let host = bench.host_of(&task);
     if bench.toss() {
-        // An earlier outage does not count.
+        // Start with a short outage, which must not count towards the timeouts of the next outage.
         bench.lose_host(host, TaskState::Unreachable)?;
         bench.wait(inactive_after - SECOND)?;
         bench.return_host(host)?;

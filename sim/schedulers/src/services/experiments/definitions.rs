@@ -85,7 +85,7 @@ const KEEPING: [Edit; 9] = [
     |app| app.executor = "//cmd".into(),
 ];
 
-/// An update that changes nothing of the group.
+/// A group update that changes nothing.
 pub(super) fn group(id: &str) -> GroupUpdate {
     GroupUpdate {
         id: path(id),
@@ -145,7 +145,8 @@ fn versions_are_listed_and_restored(bench: &mut Bench) -> Checked {
     let mut history: Vec<(Version, App)> = Vec::new();
     for _ in 0..5 {
         app = bench.rebuilt(&app, Program::GOOD);
-        // Several changes may arrive in one millisecond.
+        // Send the changes without advancing time. Versions must increase even if several changes
+        // arrive in one millisecond.
         let request = forced(put(&[&app]));
         let Ok(Reply::Changed(changed)) = bench.ask(request)? else {
             return Err("the change is accepted".into());

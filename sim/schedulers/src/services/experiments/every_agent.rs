@@ -88,7 +88,8 @@ fn upgrades_on_every_agent_stop_at_a_bad_version(bench: &mut Bench) -> Checked {
         bench.control(&new, Control::Pause)?;
     }
     if way == 3 {
-        // An agent that sends no offers any more is given up.
+        // If an agent's resources are no longer offered, the rolling update must eventually skip
+        // that agent.
         let tasks = bench.tasks(&old);
         let first = tasks
             .iter()

@@ -1,4 +1,4 @@
-//! Experiments on volumes that belong to no app.
+//! Experiments on volumes that are retained after they have been detached from their app.
 
 use super::super::bench::{Bench, Checked, DAY, HOUR, MINUTE, SECOND, put, require};
 use super::Experiment;
@@ -19,7 +19,8 @@ pub(super) const ALL: &[Experiment] = &[
     reclaiming_needs_the_authors_permission,
 ];
 
-/// Deploys an app with one instance, and removes it. Returns its volume, and the removal.
+/// Deploys an app with one instance, and removes it. Returns the key of its volume, and the version
+/// of the deployment that removed the app.
 fn leave_volume(bench: &mut Bench, app: &App) -> Checked<(Key, Version)> {
     bench.deploy(app)?;
     let key = used(bench, app).remove(0);

@@ -56,7 +56,7 @@ fn kills_wait_for_all_load_balancers(bench: &mut Bench) -> Checked {
         bench.shows(&id, |task| task.state() == TaskState::Killing),
         "the kill is shown",
     )?;
-    // A new leader waits for all load balancers again.
+    // After a failover, the new leader waits again for the confirmation of every load balancer.
     bench.maybe_fail_over()?;
     for name in names {
         let wait = bench.seconds(1, 6);

@@ -108,7 +108,7 @@ fn tasks_get_their_definition(bench: &mut Bench) -> Checked {
     )
 }
 
-/// The outlines of the app's tasks that the permission check receives.
+/// The task specifications that the permission check receives for the app.
 fn outlines(bench: &Bench, app: &App) -> Checked<Vec<TaskSpec>> {
     let affected = bench.services.affected(&put(&[app]), false, bench.clock());
     let mut all = Vec::new();

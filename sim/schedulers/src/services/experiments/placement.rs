@@ -90,7 +90,8 @@ fn moves_end_with_their_lease(bench: &mut Bench) -> Checked {
     }
     let due = bench.now + MINUTE;
     if bench.toss() {
-        // The master stops sending inverse offers for a maintenance that has not started.
+        // Also send an inverse offer for a future maintenance, and never repeat it. The master
+        // stops sending inverse offers for a maintenance that has not started.
         plan_maintenance(bench, 0, 3_600);
         bench.ask_to_leave(0)?;
     }
@@ -357,7 +358,8 @@ fn rolled_back_restarts_break_no_constraint(bench: &mut Bench) -> Checked {
     bench.change(Change::Restart(app.id.clone()))?;
     let tasks = bench.instances(&app);
     let rack = |task: &Task| task.agent.field("rack").map(String::from);
-    // An old and a new task are left in one rack.
+    // Make the tasks in the other rack exit, so that an old and a new task are left in the same
+    // rack.
     for task in tasks.iter().filter(|task| rack(task) != rack(&tasks[0])) {
         bench.process(&task.id).program.exits_after = SECOND / 2;
     }

@@ -28,7 +28,7 @@ pub(super) const ALL: &[Experiment] = &[
     volumes_that_appear_late_stop_no_app,
 ];
 
-/// An app with one volume, its key, and its host.
+/// Deploys an app with one volume. Returns the app, the volume's key, and its host.
 fn database(bench: &mut Bench) -> Checked<(App, Key, usize)> {
     let app = bench.database("/db", 1, 50);
     bench.deploy(&app)?;
@@ -103,7 +103,8 @@ fn volumes_of_lost_hosts_do_not_expire(bench: &mut Bench) -> Checked {
         }
         _ => {
             if way == 3 {
-                // The scheduler does not notice the loss of a host without tasks.
+                // Scale to zero first, so that the scheduler does not notice the loss of the host:
+                // it has no tasks there.
                 bench.scale(&mut app, 0)?;
                 bench.finish(&app)?;
             }
@@ -231,7 +232,7 @@ fn newer_volumes_need_a_decision(bench: &mut Bench) -> Checked {
     let mut backup = bench.entries.clone();
     let (app, mut newer, host) = database(bench)?;
     match bench.number(0, 2) {
-        // The app is newer than the backup.
+        // In this case, the app was created after the backup.
         0 => {}
         1 => {
             backup = bench.entries.clone();

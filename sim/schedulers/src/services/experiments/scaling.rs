@@ -20,7 +20,8 @@ pub(super) const ALL: &[Experiment] = &[
     a_pause_does_not_stop_autoscaling,
 ];
 
-/// The load of one instance, as requests in 1,000 s and as thousandths of a CPU.
+/// The target load of one instance, as requests per 1,000 s. The next constant is the target in
+/// thousandths of a CPU.
 const RATE_EACH: u64 = 10_000;
 const CPU_EACH: u64 = 500;
 const FRESH: Duration = Duration::from_secs(20);
@@ -61,7 +62,7 @@ fn send(bench: &mut Bench, app: &App, name: &str, traffic: Traffic) -> Checked {
         .map(drop)
 }
 
-/// Reports requests for this many instances.
+/// Reports a request rate that needs `need` instances.
 fn report(bench: &mut Bench, app: &App, name: &str, need: u64) -> Checked {
     send(
         bench,
@@ -74,7 +75,8 @@ fn report(bench: &mut Bench, app: &App, name: &str, need: u64) -> Checked {
     )
 }
 
-/// Sends a report every 2 s until the instance count changes. Returns the elapsed time, or `most`.
+/// Sends a report every 2 s until the instance count changes. Returns the elapsed time, or `most`
+/// if the count does not change.
 fn time_to_change(
     bench: &mut Bench,
     app: &App,
@@ -101,17 +103,20 @@ fn require_change(bench: &mut Bench, app: &App, wait: Duration, rule: &str) -> C
     )
 }
 
-/// The latest measurements, by load balancer or task, and the instances that they call for.
+/// A model of the autoscaler: the latest measurement from each load balancer or task, and the
+/// instance count that they require.
 #[derive(Default)]
 struct Demand {
     latest: BTreeMap<String, (Duration, u64)>,
     balancers: Vec<String>,
-    /// The times and needs of the reports in a row that have allowed fewer instances.
+    /// The latest consecutive reports that allowed fewer instances: the time of each, and the
+    /// instance count that it needed.
     low: Vec<(Duration, u32)>,
 }
 
 impl Demand {
-    /// The sum of the fresh measurements, and whether none is missing.
+    /// The sum of the fresh measurements from `sources`, and whether every source has a fresh
+    /// measurement.
     fn sum(&self, sources: &[String], now: Duration) -> (u64, bool) {
         let known = sources.iter().filter_map(|name| self.latest.get(name));
         let fresh: Vec<u64> = known
@@ -217,7 +222,8 @@ fn instances_follow_the_load(bench: &mut Bench) -> Checked {
     )
 }
 
-/// Sends one report of a load of `percent` of one instance. Returns the instances to expect.
+/// Sends one report with a load of `percent` percent of one instance's target. Returns the expected
+/// instance count.
 fn measure(
     bench: &mut Bench,
     app: &App,

@@ -22,8 +22,8 @@ pub(super) const ALL: &[Experiment] = &[
 
 const NAME: &str = "password";
 
-/// The versions of the secret. With `keeps`, the masters keep all previous values, and otherwise
-/// none.
+/// Builds the masters' list of the secret's versions. With `keeps`, it includes all previous
+/// versions, and otherwise none.
 fn versions(version: u64, keeps: bool) -> SecretVersions {
     let previous = if keeps {
         Vec::from_iter(1..version)
@@ -59,7 +59,8 @@ fn last_pin(bench: &Bench) -> Option<u64> {
     bench.launches.last()?.pin()
 }
 
-/// Kills a task, and returns the previous version that its successor asks for.
+/// Kills a task. Returns the previous version of the secret to which its replacement is pinned, if
+/// any.
 fn replace_one(bench: &mut Bench, app: &App) -> Checked<Option<u64>> {
     let id = bench.any_task(app)?.id.clone();
     let count = bench.launches.len();
@@ -254,7 +255,7 @@ fn a_changed_secret_ends_the_back_off(bench: &mut Bench) -> Checked {
     app.backoff.first = MINUTE;
     announce(bench, versions(1, true))?;
     bench.deploy(&app)?;
-    // A deployment makes the restart wait.
+    // Start a deployment that is stuck. The restart for the secret must wait for it.
     *bench.program(&app) = Program::STUCK;
     bench.scale(&mut app, 2)?;
     *bench.program(&app) = Program::GOOD;

@@ -407,7 +407,8 @@ fn apps_that_are_taken_over_wait_for_their_step(bench: &mut Bench) -> Checked {
     (new.instances, new.rollout.canaries) = (3, 1);
     bench.change(put(&[&base, &new]))?;
     if bench.toss() {
-        // Cancelling does not approve a rolling update, even before its step has started.
+        // Cancelling the deployment must not approve the rolling update, even if the update's step
+        // has not started yet.
         bench.cancel(&base)?;
     } else {
         let base = bench.rebuilt(&base, Program::STUCK);

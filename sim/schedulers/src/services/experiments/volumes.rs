@@ -227,7 +227,8 @@ fn resizes_reserve_first(bench: &mut Bench) -> Checked {
 fn volumes_never_shrink(bench: &mut Bench) -> Checked {
     let small = bench.database("/db", 1, 100);
     bench.deploy(&small)?;
-    // A size that fitted on no agent does not count.
+    // First request a size that fits on no agent. That size is never applied, so the smaller size
+    // below must not be rejected as shrinking the volume.
     bench.put(&resized(&small, 5_000))?;
     let mut large = bench.rebuilt(&resized(&small, 200), Program::STUCK);
     (large.rollout.deadline, large.rollout.auto_revert) = (Some(15 * SECOND), true);

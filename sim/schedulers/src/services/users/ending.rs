@@ -57,13 +57,13 @@ impl Deployers {
             let mode = Mode::Update;
             return Some(forced(Change::Apps { apps, mode }));
         }
-        // `/shop/db` would wait forever for an agent that has shut down.
+        // `/shop/db` has volumes, so it would wait forever for an agent that has shut down.
         let hosts = (1..=self.settings.agents).map(|number| format!("agent-{number}"));
         let lost: Vec<String> = hosts
             .filter(|host| !cx.connected_agents().contains(&host.as_str()))
             .collect();
-        // The agents that have shut down may be the whole rack that the constraints of
-        // `/batch/worker` require.
+        // If all agents in the rack that the constraints of `/batch/worker` require have shut down,
+        // the app could never run.
         let worker = path("/batch/worker");
         let is_wanted = |view: AppView| view.definition.app.instances > 0;
         if lost.len() >= 2 && leader.app(&worker).is_some_and(is_wanted) {
@@ -77,7 +77,8 @@ impl Deployers {
             let tasks = Selection::App { id, host };
             return Some(Request::Kill { tasks, wipe: true });
         }
-        // `/solo` waits forever for an agent that has come back under another id.
+        // If the agent of `/solo`'s task has come back under another id, `/solo` would wait forever
+        // for the old agent.
         let solo = leader.app(&path("/solo"))?;
         let lost = solo
             .tasks

@@ -37,8 +37,8 @@ pub(super) struct Harness {
     pub(super) registry: Registry,
     pub(super) now: Duration,
     pub(super) stores: VecDeque<Operation>,
-    /// Whether an operation on the registry is stored as soon as the leader requests it. If not,
-    /// tests call `store` when it is due.
+    /// Whether a registry operation is stored as soon as the leader requests it. If false, the test
+    /// stores each operation explicitly by calling `store`.
     pub(super) prompt: bool,
     /// The effects since the last `take`, except for notices, operations on the registry and
     /// answers to operators.
@@ -54,7 +54,7 @@ impl Harness {
         Harness::over(config, Registry::default(), 1)
     }
 
-    /// A new leader with this registry. It was elected at a ballot with this round.
+    /// Creates a new leader with this registry, elected with a ballot of this `round`.
     pub(super) fn over(config: &Config, registry: Registry, round: u64) -> Harness {
         let proposer = MasterId(1);
         let me = MasterInfo {

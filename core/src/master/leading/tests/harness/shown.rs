@@ -13,7 +13,7 @@ impl Harness {
         own.next()
     }
 
-    /// The framework's task of this name, if the leader still has a record of it.
+    /// The framework's task with this name, if the leader still has a record of it.
     pub(in super::super) fn task(&self, framework: &FrameworkId, name: &str) -> Option<TaskPart> {
         let tasks = self.framework(framework)?.tasks.into_iter();
         let mut own = tasks.filter(|task| task.info.task_id == task_id(name));

@@ -52,7 +52,7 @@ fn all_forms_are_unpacked() {
     }
 }
 
-/// The real tool uses more of the format than the encoder above.
+/// The real `zstd` tool uses more features of the format than the encoder in the other tests does.
 #[test]
 fn the_output_of_zstd_is_unpacked() {
     let archive = archive();

@@ -133,7 +133,7 @@ fn links_do_not_lead_out_of_the_layer() {
         format!("../../../../../../../..{target}"),
     ] {
         let attempt = unpack_layer(Layer::new().symlink("out", &target).file("out/file", b""));
-        // Inside the layer, the target does not exist.
+        // The symlink is resolved inside the layer, where its target does not exist.
         assert!(
             attempt.error().contains("broken link"),
             "{}",
@@ -197,7 +197,8 @@ fn limits_hold() {
     let archive = Layer::new().file("a", &vec![0; 2 << 20]).bytes();
     let attempt = unpack_blob(&archive, &archive, small);
     assert!(attempt.error().contains("larger"), "{}", attempt.error());
-    // The bytes after the last member are not written, but have to be read.
+    // The bytes after the last member are never written to disk, but they must be read, so they
+    // count towards the size limit.
     let mut archive = Layer::new().file("a", b"").bytes();
     archive.resize(8 << 20, 0);
     let attempt = unpack_blob(&archive, &archive, small);
@@ -292,7 +293,8 @@ fn damaged_archives_end_without_a_panic() {
         .add(EntryType::GNULongLink, "x", "", b"b\0")
         .symlink("l", "b")
         .bytes();
-    // Each run damages other bytes. Half of them repair the checksum, to get further.
+    // Each run corrupts different bytes. Half of the runs repair the header checksum, so that the
+    // parser gets past it.
     let mut random: u64 = 1;
     for run in 0..20_000 {
         let mut damaged = archive.clone();

@@ -1,4 +1,4 @@
-//! Archives of real tools and of attackers.
+//! Tests of unpacking layers, with archives from real tools and with malicious ones.
 
 mod compressed;
 mod hostile;
@@ -62,11 +62,11 @@ impl Layer {
         self.add(EntryType::Link, name, target, b"")
     }
 
-    /// Values for the next member.
+    /// Appends an extended header with these records, which apply to the next member.
     fn extended(self, records: &[(&str, &[u8])]) -> Layer {
         let mut text = Vec::new();
         for (key, value) in records {
-            // The length counts its own digits.
+            // A record starts with its own length, which includes the digits of that length.
             let rest = key.len() + value.len() + 3;
             let length = (1..).find(|digits| (rest + digits).to_string().len() == *digits);
             text.extend((rest + length.unwrap()).to_string().as_bytes());
@@ -92,7 +92,8 @@ fn header(kind: EntryType, name: &str, size: usize) -> Header {
     header
 }
 
-/// The result of unpacking, and the directory with it in `fs`.
+/// The result of unpacking a layer, and the temporary directory whose `fs` subdirectory holds the
+/// files.
 struct Attempt {
     result: Result<Unpacked, Error>,
     directory: TempDir,
@@ -111,7 +112,7 @@ impl Attempt {
     }
 }
 
-/// Unpacks `blob`, which contains `archive`.
+/// Unpacks `blob`, whose uncompressed content is `archive`.
 fn unpack_blob(blob: &[u8], archive: &[u8], limits: Limits) -> Attempt {
     let directory = tempfile::tempdir().unwrap();
     let mut file: File = tempfile::tempfile().unwrap();

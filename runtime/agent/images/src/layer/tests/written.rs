@@ -1,4 +1,4 @@
-//! The unpacked files.
+//! Tests of the files that unpacking a layer creates.
 
 use super::{Layer, header, is_root, unpack_blob, unpack_layer};
 use crate::options::Limits;
@@ -29,7 +29,7 @@ fn members_keep_their_properties() {
     if !is_root() {
         return;
     }
-    // A real value for "may bind low ports", with a line break in it.
+    // A real file capability value (`CAP_NET_BIND_SERVICE`) that contains a line break byte.
     let capability = [
         1, 0, 0, 2, 0, 4, 0, 0, 0, 0, 0, 0, b'\n', 0, 0, 0, 0, 0, 0, 0,
     ];
@@ -106,7 +106,7 @@ fn deletions_become_marks_of_overlayfs() {
         Layer::new()
             .file("etc/.wh.passwd", b"")
             .file(".wh..wh.plnk", b"")
-            // The mark may come before or after the directory's own entry and contents.
+            // The opaque marker may come before or after the directory's own entry and contents.
             .file("early/.wh..wh..opq", b"")
             .directory("early/")
             .file("early/file", b"")
@@ -260,7 +260,7 @@ fn sparse_files_keep_their_holes() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("holes");
     let file = fs::File::create(&path).unwrap();
-    // So many parts that their map has several blocks.
+    // Write so many data regions that the sparse map spans several blocks.
     for part in 1..60 {
         file.write_all_at(b"part", part << 16).unwrap();
     }

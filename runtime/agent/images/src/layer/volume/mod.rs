@@ -1,10 +1,10 @@
-//! Archives of persistent volumes. They share the reader of tar with the layers of images.
+//! Packs and unpacks archives of persistent volumes, with the same tar reader as image layers.
 //!
-//! An archive is a POSIX tar with one directory for each volume. Every directory comes before its
-//! contents, and these follow it without interruption. The last member is [`CHECKSUM`].
+//! An archive is a POSIX tar with one directory for each volume. Every directory is immediately
+//! followed by all of its contents. The last member is [`CHECKSUM`].
 //!
-//! A volume's contents are not trusted, and neither is an archive. Both directions work relative to
-//! open directories, with one part of a name at a time, and follow no link.
+//! A volume's contents are not trusted, and neither is an archive. Both packing and unpacking work
+//! relative to open directories, resolve one path component at a time, and never follow symlinks.
 
 mod pack;
 mod unpack;
@@ -16,18 +16,21 @@ use crate::digest::Hasher;
 use crate::error::excerpt;
 use std::io::{self, Read, Write};
 
-/// The file with the SHA-256 of all bytes before its header.
+/// The name of the archive's last member, which contains the SHA-256 of all bytes before its
+/// header.
 const CHECKSUM: &[u8] = b"tepui.sha256";
 
 const BLOCK: usize = 512;
 
-/// The bytes of that file with its header, and of the two empty blocks that end an archive.
+/// The size of an archive's trailer: the [`CHECKSUM`] member with its header, and the two empty
+/// blocks that terminate the archive.
 const TRAILER: usize = 4 * BLOCK;
 
 /// The maximum directory depth. Each level holds file descriptors open.
 const DEPTH_MAX: usize = 256;
 
-/// Whether an extended attribute is archived. The others are host-specific, or grant privileges.
+/// Whether an extended attribute is included in the archive. The excluded ones are host-specific,
+/// or grant privileges.
 fn is_copied(attribute: &[u8]) -> bool {
     attribute.starts_with(b"user.") || attribute.starts_with(b"system.posix_acl_")
 }
@@ -74,7 +77,7 @@ impl<R: Read> Read for Checking<R> {
     }
 }
 
-/// The end of an archive whose other bytes went through `hasher`.
+/// Builds the trailer of an archive. `hasher` has consumed all preceding bytes of the archive.
 fn trailer(hasher: Hasher) -> Vec<u8> {
     let line = format!("{}\n", hasher.finish().hex());
     let mut header = pack::header(CHECKSUM, tar::EntryType::Regular, line.len() as u64);

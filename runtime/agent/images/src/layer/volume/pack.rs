@@ -18,24 +18,27 @@ use tar::{EntryType, Header};
 /// The memory limit for the names of hard-linked files, in bytes.
 const LINKS_BYTES_MAX: usize = 64 << 20;
 
-/// Further holes of a file are written as zeros. The reader accepts twice as many parts.
+/// The maximum number of data regions of a sparse file. Holes beyond that are written as zeros. The
+/// unpacker accepts twice as many regions.
 const PARTS_MAX: usize = 1 << 18;
 
 /// Linux' limit for the value of an extended attribute, and for the list of their names.
 const ATTRIBUTE_BYTES_MAX: usize = 64 << 10;
 
-/// The limit for all extended attributes of a file. The reader accepts twice as much.
+/// The size limit for all extended attributes of one file together. The unpacker accepts twice as
+/// much.
 const ATTRIBUTES_BYTES_MAX: usize = 512 << 10;
 
-/// The length of a name in a header, and the largest id that each reader accepts there.
+/// The limits of a plain tar header: the length of its name field, and the largest user or group id
+/// that every tar reader accepts in it.
 const NAME_BYTES: usize = 100;
 const ID_MAX: u32 = 0o777_7777;
 
-/// Writes an archive of `volumes`: the name of each in the archive, and its directory. A directory
-/// that does not exist is empty there. Sockets and devices are left out.
+/// Writes an archive of `volumes`, each given as its name in the archive and its directory. A
+/// directory that does not exist is archived as an empty one. Sockets and devices are left out.
 ///
 /// # Errors
-/// When a file cannot be read, when something is mounted in a volume, or when `sink` fails.
+/// If a file cannot be read, something is mounted in a volume, or `sink` fails.
 pub fn pack(volumes: &[(String, PathBuf)], sink: impl Write) -> io::Result<()> {
     let hasher = Hasher::new();
     let mut packer = Packer {
@@ -46,7 +49,8 @@ pub fn pack(volumes: &[(String, PathBuf)], sink: impl Write) -> io::Result<()> {
         buffer: vec![0; 2 * ATTRIBUTE_BYTES_MAX],
     };
     for (name, directory) in volumes {
-        // A volume gets its directory from its first task.
+        // A volume's directory is created only when its first task starts. Archive an unused volume
+        // as an empty directory.
         if !directory.try_exists()? {
             packer.name = format!("{name}/").into_bytes();
             let around = directory
@@ -57,7 +61,8 @@ pub fn pack(volumes: &[(String, PathBuf)], sink: impl Write) -> io::Result<()> {
             continue;
         }
         packer.name = name.clone().into_bytes();
-        // Volumes may be on different disks when they are restored.
+        // Never hard-link files across volumes: the volumes may be on different disks when they are
+        // restored.
         packer.links.clear();
         packer.links_bytes = 0;
         let written = File::open(directory).and_then(|directory| packer.add(&directory, 0));
@@ -68,7 +73,8 @@ pub fn pack(volumes: &[(String, PathBuf)], sink: impl Write) -> io::Result<()> {
     sink.flush()
 }
 
-/// A header without its checksum. A longer name must be in an extended header too.
+/// Builds a header, without its checksum. A name that does not fit must also be written to an
+/// extended header.
 pub(super) fn header(name: &[u8], kind: EntryType, size: u64) -> Header {
     let mut header = Header::new_ustar();
     let name = &name[..name.len().min(NAME_BYTES)];
@@ -89,7 +95,7 @@ struct Records(Vec<u8>);
 impl Records {
     fn add(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
         let rest = [b" ", key.as_ref(), b"=", value.as_ref(), b"\n"].concat();
-        // The length counts its own digits.
+        // A record starts with its own length, which includes the digits of that length.
         let digits = |length: usize| length.to_string().len();
         let length = rest.len() + digits(rest.len() + digits(rest.len()));
         self.0.extend(length.to_string().bytes().chain(rest));
@@ -100,15 +106,15 @@ struct Packer<W> {
     out: Hashing<W>,
     /// The name of the current file in the archive.
     name: Vec<u8>,
-    /// The first name of each file that has several, by its device and inode.
+    /// The first archived name of each file with several hard links, by device and inode.
     links: BTreeMap<(u64, u64), Vec<u8>>,
     links_bytes: usize,
     buffer: Vec<u8>,
 }
 
 impl<W: Write> Packer<W> {
-    /// Adds a file to the archive. `place` may be open with `O_PATH`, because really opening a pipe
-    /// or device has side effects.
+    /// Adds a file to the archive. `place` may be opened with `O_PATH` only, because opening a pipe
+    /// or device for reading has side effects.
     fn add(&mut self, place: &File, depth: usize) -> io::Result<()> {
         let found = place.metadata()?;
         let kind = found.file_type();
@@ -149,7 +155,7 @@ impl<W: Write> Packer<W> {
             self.name.extend_from_slice(name.to_bytes());
             let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
             match openat2(directory, name, flags, Mode::empty(), ResolveFlags::NO_XDEV) {
-                // A running task has removed it.
+                // A running task has deleted the file since the directory was listed.
                 Err(Errno::NOENT) => {}
                 Err(Errno::XDEV) => return Err(refused("something is mounted there")),
                 place => self.add(&File::from(place?), depth + 1)?,
@@ -158,7 +164,7 @@ impl<W: Write> Packer<W> {
         Ok(())
     }
 
-    /// The name under which the archive has this file already.
+    /// If another hard link to this file is already in the archive, returns that link's name.
     fn first_name(&mut self, found: &Metadata) -> io::Result<Option<Vec<u8>>> {
         let key = (found.dev(), found.ino());
         if found.nlink() < 2 {
@@ -180,7 +186,8 @@ impl<W: Write> Packer<W> {
         let mut map = Vec::new();
         let mut parts = vec![(0, found.len())];
         if found.blocks() * 512 < found.len() {
-            // The form 1.0 of GNU tar: a map precedes the parts.
+            // Use GNU tar's sparse format 1.0, in which a map of the data regions precedes their
+            // contents.
             parts = parts_of(file, found.len())?;
             records.add("GNU.sparse.major", "1");
             records.add("GNU.sparse.minor", "0");
@@ -197,7 +204,8 @@ impl<W: Write> Packer<W> {
         self.out.write_all(&map)?;
         for (offset, length) in parts {
             seek(file, SeekFrom::Start(offset))?;
-            // A running task may shorten the file, but the header has its size already.
+            // Pad with zeros: a running task may truncate the file after its size was written to
+            // the header.
             let mut part = file.chain(io::repeat(0)).take(length);
             while let count @ 1.. = part.read(&mut self.buffer)? {
                 self.out.write_all(&self.buffer[..count])?;
@@ -216,7 +224,7 @@ impl<W: Write> Packer<W> {
         let names = names[..length].split(|byte| *byte == 0);
         for name in names.filter(|name| is_copied(name)) {
             let length = match fgetxattr(file, name, &mut *value) {
-                // A running task has removed it.
+                // A running task has removed the attribute since the names were listed.
                 Err(Errno::NODATA) => continue,
                 length => length?,
             };
@@ -228,8 +236,8 @@ impl<W: Write> Packer<W> {
         Ok(records)
     }
 
-    /// Writes the header of the current file, and before it an extended one for all that does not
-    /// fit.
+    /// Writes the header of the current file. Values that do not fit in it go into an extended
+    /// header before it.
     fn describe(
         &mut self,
         kind: EntryType,
@@ -281,7 +289,7 @@ impl<W: Write> Packer<W> {
 
 /// The offset and length of each data region of a sparse file.
 fn parts_of(file: &File, size: u64) -> io::Result<Vec<(u64, u64)>> {
-    // The error means that nothing but a hole follows.
+    // Seeking for data fails with `ENXIO` if the rest of the file is a hole.
     let find = |wanted| match seek(file, wanted) {
         Err(Errno::NXIO) => Ok(size),
         found => found.map(|offset| offset.min(size)),

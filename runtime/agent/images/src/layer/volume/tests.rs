@@ -101,7 +101,8 @@ fn every_truncation_and_every_changed_byte_is_noticed() {
     };
     assert!(is_accepted(&archive));
     assert!(!is_accepted(&[&archive[..], &archive].concat()));
-    // The step does not divide the block size, but still hits the end of each block.
+    // Trying every offset would be slow. Sample them with a step that does not divide the block
+    // size, and also try the end of each block.
     let offsets = (0..archive.len()).filter(|at| at % 13 == 0 || at % BLOCK == 0);
     for at in offsets {
         assert!(!is_accepted(&archive[..at]), "cut at {at}");

@@ -18,7 +18,8 @@ use tar::EntryType;
 /// The minimum size charged for a file, so that the number of files is bounded too.
 const FILE_BYTES_MIN: u64 = 128;
 
-/// The bytes that may follow the last member: the rest of the trailer, and one to notice more.
+/// How many bytes to read after the last member: enough for the trailer, plus one byte to detect
+/// trailing garbage.
 const END_BYTES_MAX: u64 = super::TRAILER as u64 + 1;
 
 const DAMAGED: &str =
@@ -35,12 +36,13 @@ pub struct Target {
     pub bytes_max: u64,
 }
 
-/// Creates the directory of each target. Without `trusts_programs`, files lose their set-user-id
-/// and set-group-id bits. Only root keeps the owners.
+/// Unpacks each volume of the archive into the new directory of its target. Unless
+/// `trusts_programs` is set, files lose their setuid and setgid bits. File owners are restored only
+/// if this process runs as root.
 ///
 /// # Errors
-/// When the archive is invalid, truncated, damaged or too large, when it lacks a target, or when an
-/// I/O operation fails. The caller must then delete what was written.
+/// If the archive is invalid, truncated, damaged or too large, if it lacks the volume of a target,
+/// or if an I/O operation fails. The caller must then delete what was written.
 pub fn unpack(source: impl Read, targets: &[Target], trusts_programs: bool) -> io::Result<()> {
     let mut checking = Checking {
         source,
@@ -61,7 +63,8 @@ pub fn unpack(source: impl Read, targets: &[Target], trusts_programs: bool) -> i
             why if why.bytes().all(|byte| matches!(byte, b' '..=b'~')) => {
                 refused(format!("{DAMAGED}: {why}"))
             }
-            // The error quotes what should be a name, for example of a compressed file.
+            // Leave out the parser's message. It quotes the header's name field, which is garbage
+            // if the input is not a tar archive, for example a compressed file.
             _ => refused(DAMAGED),
         })?;
         let member = member.ok_or_else(|| refused(DAMAGED))?;
@@ -88,9 +91,9 @@ pub fn unpack(source: impl Read, targets: &[Target], trusts_programs: bool) -> i
 struct Unpacker<'a> {
     targets: &'a [Target],
     trusts_programs: bool,
-    /// The directories around the current member, the volume's own first.
+    /// The open ancestor directories of the current member, starting with the volume's root.
     open: Vec<(File, Member)>,
-    /// The space that the current volume takes, and may take.
+    /// The disk space that the current volume uses so far, and its limit.
     used: u64,
     bytes_max: u64,
     buffer: Vec<u8>,
@@ -108,7 +111,7 @@ impl Unpacker<'_> {
             return Err(refused("it does not follow its directory in the archive"));
         }
         let parent = parent.try_clone()?;
-        // Each of these calls fails if the name exists, also as a link.
+        // Each of these calls fails if the name already exists, even as a symlink.
         match member.kind {
             EntryType::Directory => {
                 mkdirat(&parent, *name, Mode::RWXU)?;
@@ -179,7 +182,8 @@ impl Unpacker<'_> {
                 file.set_len(size)?;
             }
         }
-        // The caller counts the blocks that the file has got.
+        // Undo the running count. The caller charges the blocks that the finished file actually
+        // occupies.
         self.used = before;
         set_attributes(&file, member)
     }
@@ -212,7 +216,7 @@ impl Unpacker<'_> {
         Ok(linkat(directory, *target, parent, name, AtFlags::empty())?)
     }
 
-    /// Counts the space of a new file.
+    /// Adds the disk space of a new file to the volume's usage.
     fn charge(&mut self, parent: &File, name: &[u8]) -> io::Result<()> {
         let blocks = statat(parent, name, AtFlags::SYMLINK_NOFOLLOW)?.st_blocks;
         let bytes = u64::try_from(blocks).unwrap_or(0) * 512;
@@ -250,7 +254,7 @@ impl Unpacker<'_> {
         };
         utimensat(parent, name, &times, AtFlags::SYMLINK_NOFOLLOW)?;
         let bits = match member.kind {
-            // A link has no mode, and the call would follow it.
+            // A symlink has no mode of its own, and `chmod` would follow it.
             EntryType::Symlink => return Ok(()),
             EntryType::Regular if !self.trusts_programs => 0o1777,
             _ => 0o7777,
@@ -261,7 +265,8 @@ impl Unpacker<'_> {
     }
 }
 
-/// The parts of a name. Unlike in a layer, each must be a plain name.
+/// Splits a member's name into its components. Unlike in an image layer, each must be an ordinary
+/// file name, so `..` is rejected.
 fn parts(name: &[u8]) -> io::Result<Vec<&[u8]>> {
     let name = name.strip_suffix(b"/").unwrap_or(name);
     let parts = Vec::from_iter(name.split(|byte| *byte == b'/').take(DEPTH_MAX + 2));

@@ -9,7 +9,8 @@ fn digest(name: &str) -> Digest {
     Digest::of(name.as_bytes())
 }
 
-/// Images as `name: layers`, the oldest first. Each layer has 10 bytes.
+/// Builds an index from pairs of an image name and its layers, least recently used first. Each
+/// layer has 10 bytes.
 fn index(images: &[(&str, &[&str])]) -> Index {
     let mut index = Index::default();
     for (age, (name, layers)) in images.iter().enumerate() {
@@ -32,7 +33,8 @@ fn index(images: &[(&str, &[&str])]) -> Index {
     index
 }
 
-/// What is deleted to free `wanted` bytes: images, layers, bytes.
+/// What an eviction of `wanted` bytes would delete: the number of images, the layers, and the freed
+/// bytes.
 fn freed(index: &Index, wanted: u64) -> (usize, BTreeSet<Digest>, u64) {
     let choice = choose(index, &BTreeSet::new(), wanted);
     assert_eq!(choice.bytes, 10 * choice.layers.len() as u64);

@@ -20,7 +20,7 @@ const DIRECTORY: OFlags = OFlags::DIRECTORY
     .union(OFlags::NOFOLLOW)
     .union(OFlags::CLOEXEC);
 
-/// Creates a file system that has only these empty directories.
+/// Creates an in-memory file system that contains only these empty directories.
 pub(super) fn make(directories: &[PathBuf]) -> Result<OwnedFd, String> {
     let attributes = MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NODEV;
     let cover = filesystem("tmpfs", &[("mode", "755"), ("size", "4k")], attributes)?;
@@ -30,7 +30,8 @@ pub(super) fn make(directories: &[PathBuf]) -> Result<OwnedFd, String> {
     Ok(cover)
 }
 
-/// Opens a directory, and creates what is missing of its path. Follows no link.
+/// Opens the directory `path` below `start`, creating any missing components. Does not follow
+/// symlinks.
 fn make_directory(start: &OwnedFd, path: &Path) -> Result<OwnedFd, Errno> {
     let mode = Mode::from_raw_mode(0o755);
     let mut directory = openat(start, ".", DIRECTORY, Mode::empty())?;
@@ -38,7 +39,8 @@ fn make_directory(start: &OwnedFd, path: &Path) -> Result<OwnedFd, Errno> {
         let is_new = mkdirat(&directory, name, mode).is_ok();
         directory = openat(&directory, name, DIRECTORY, Mode::empty())?;
         if is_new {
-            // The agent's umask may close it to other users.
+            // Set the mode explicitly, because the agent's umask may have made the directory
+            // inaccessible to other users.
             fchmod(&directory, mode)?;
         }
     }
@@ -56,7 +58,7 @@ pub fn uncover(process: Process, source: &Path, target: &Path) -> Result<(), Err
     let copy = open_tree(CWD, source, flags).map_err(Error::host(&what))?;
     let namespace =
         File::open(format!("/proc/{}/ns/mnt", process.pid)).map_err(Error::host(&what))?;
-    // Check this after opening: another process may have received the pid.
+    // Verify the process after opening its files, because its pid may have been reused.
     if !process.exists() {
         return Err(Error::Exited);
     }
@@ -85,7 +87,8 @@ fn attach(copy: &OwnedFd, target: &Path) -> Result<(), Errno> {
         .ok_or(Errno::INVAL)?;
     let above = make_directory(&open("/", DIRECTORY, Mode::empty())?, above)?;
     fchdir(&above)?;
-    // A deleted directory of the same name may be mounted there. Usually nothing is.
+    // Remove a stale mount of a deleted directory with the same name. Usually there is none, so
+    // ignore errors.
     let _ = unmount(name, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW);
     let point = make_directory(&above, Path::new(name))?;
     let both = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH;

@@ -41,8 +41,8 @@ pub(super) struct Made {
 }
 
 /// Sets up a container's mounts in this process's mount namespace. If the container has its own
-/// root file system, that becomes the root of this process and of the starter. Only such a
-/// container requires a `program` whose starter is already running.
+/// root file system, that becomes the root of this process and of the starter. `program` is
+/// required only in that case, and its starter must already be running.
 pub(super) fn make(spec: &ContainerSpec, program: Option<&mut Program>) -> Result<Made, String> {
     if !spec.has_own_mounts() {
         return Ok(Made {
@@ -51,11 +51,12 @@ pub(super) fn make(spec: &ContainerSpec, program: Option<&mut Program>) -> Resul
             user_namespace: None,
         });
     }
-    // Mounts of the container must not appear on the host. What the host unmounts must disappear
-    // here, or it could never be removed.
+    // Propagate mounts only from the host to the container. The container's mounts must not appear
+    // on the host, and a file system that the host unmounts must also disappear here, or it could
+    // never be removed.
     let flags = MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC;
     mount_change("/", flags).cannot("separate the mounts from the host's")?;
-    // Files are made with exactly the permissions given.
+    // Clear the umask, so that files are created with exactly the given permissions.
     let host_umask = umask(Mode::empty());
     let owner = spec.id_map.map_or(0, |map| map.first);
     // Do as much as possible before waiting for the starter, which creates its user namespace
@@ -102,7 +103,7 @@ pub(super) fn make_console(tree: &Tree, terminal: &OwnedFd) -> Result<(), String
     tree.attach(&copy, Path::new("/dev/console"))
 }
 
-/// What lists of mounts show as the device of a container's file systems.
+/// The device name that mount tables show for a container's file systems.
 const SOURCE: &str = "tepui";
 
 /// Creates a detached file system.

@@ -21,9 +21,9 @@ pub(in super::super) fn set_owner(
     chownat(file, "", Some(user), group, AtFlags::EMPTY_PATH)
 }
 
-/// Makes `owner` (user and group) the owner of a file, or of a directory and all that is in it.
-/// Does nothing if the user owns it already: a volume can have millions of files, and running
-/// containers that use them too.
+/// Makes `owner` (user and group) the owner of a file, or of a directory and all its contents. Does
+/// nothing if the user already owns the file or directory itself, because a volume can have
+/// millions of files, and other running containers may be using them.
 pub(in super::super) fn give(file: &OwnedFd, owner: (u32, u32)) -> Result<(), String> {
     let what = "give a file to the program's user";
     if fstat(file).cannot(what)?.st_uid == owner.0 {
@@ -32,8 +32,8 @@ pub(in super::super) fn give(file: &OwnedFd, owner: (u32, u32)) -> Result<(), St
     if is_directory(file).cannot(what)? {
         give_contents(file.as_fd(), owner, 0).cannot(what)?;
     }
-    // The directory itself comes last. If this process ends before, the next start repeats the
-    // work.
+    // Change the directory's own owner last. If this process dies before that, the next start sees
+    // the old owner and repeats the work.
     set_owner(file, owner.0, Some(owner.1)).cannot(what)
 }
 
@@ -49,7 +49,8 @@ fn give_contents(directory: BorrowedFd<'_>, owner: (u32, u32), depth: usize) -> 
         if [c".", c".."].contains(&name) {
             continue;
         }
-        // Work with the open file: another container may put a different one in its place.
+        // Open the entry and work with the descriptor, because another container may replace the
+        // entry at any time.
         let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let file = match openat(directory.fd()?, name, flags, Mode::empty()) {
             Err(Errno::NOENT) => continue,
@@ -57,7 +58,8 @@ fn give_contents(directory: BorrowedFd<'_>, owner: (u32, u32), depth: usize) -> 
         };
         let found = fstat(&file)?;
         let is_directory = FileType::from_raw_mode(found.st_mode) == FileType::Directory;
-        // A file with several hard links may also have a name outside the directory.
+        // Skip a file with several hard links, because it may also have a name outside the
+        // directory.
         if !is_directory && found.st_nlink > 1 {
             continue;
         }
@@ -73,11 +75,13 @@ fn give_contents(directory: BorrowedFd<'_>, owner: (u32, u32), depth: usize) -> 
 /// `/dev/null` keep their owner.
 pub(in super::super) fn give_output(file: BorrowedFd<'_>, owner: (u32, u32)) {
     let found = fstat(file).ok();
-    // Even a change to the same owner is written to the disk, and wakes those who watch the file.
+    // Skip a file that already has the right owner. Even a change to the same owner is written to
+    // disk, and wakes processes that watch the file.
     let found = found.filter(|found| (found.st_uid, found.st_gid) != owner);
     let kind = found.map(|found| FileType::from_raw_mode(found.st_mode));
     if matches!(kind, Some(FileType::RegularFile | FileType::Fifo)) {
-        // The program can write to the open file in any case.
+        // Ignore errors: the program can write to the open descriptor regardless of the file's
+        // owner.
         let _ = set_owner(file, owner.0, Some(owner.1));
     }
 }

@@ -1,4 +1,4 @@
-//! Restricts mounts: makes them read-only, or disables the links in them.
+//! Restricts mounts: makes them read-only, or stops symlinks in them from being followed.
 
 use super::super::Explain;
 use crate::mountinfo::unescape;
@@ -23,7 +23,7 @@ pub(super) fn disable_links(mount: &OwnedFd) -> Result<(), String> {
 }
 
 fn remount(mount: &OwnedFd, added: MountFlags) -> Result<(), Errno> {
-    // All other settings must be repeated, or the kernel drops them.
+    // A remount must repeat the mount's existing flags, or the kernel clears them.
     let settings = fstatvfs(mount)?.f_flag;
     let kept = [
         (StatVfsMountFlags::NOSUID, MountFlags::NOSUID),
@@ -34,7 +34,8 @@ fn remount(mount: &OwnedFd, added: MountFlags) -> Result<(), Errno> {
         .iter()
         .filter(|(setting, _)| settings.contains(*setting));
     let flags = kept.fold(MountFlags::BIND | added, |flags, (_, flag)| flags | *flag);
-    // This name always means the open mount, whatever is at its path.
+    // This `/proc` path always refers to the open mount, even if something else is now at its
+    // original path.
     mount_remount(format!("/proc/self/fd/{}", mount.as_raw_fd()), flags, "")
 }
 
@@ -54,7 +55,7 @@ pub(super) fn protect_all(mount: &OwnedFd) -> Result<(), String> {
         .find(|entry| entry.id == top)
         .map(|entry| &entry.path)
         .ok_or("cannot find the mounts of a volume")?;
-    // A mount is listed after the one that it is in.
+    // `mountinfo` lists each mount after its parent, so one pass finds all submounts.
     let mut inside = BTreeSet::from([top]);
     for entry in &entries {
         if !inside.contains(&entry.parent) || !inside.insert(entry.id) {
@@ -64,7 +65,7 @@ pub(super) fn protect_all(mount: &OwnedFd) -> Result<(), String> {
         let flags = OFlags::PATH | OFlags::CLOEXEC;
         let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
         let found = openat2(mount, path, flags, Mode::empty(), resolve).cannot(what)?;
-        // A mount that is hidden by another one cannot be reached from the container either.
+        // Skip a mount that is hidden by another one. The container cannot reach it either.
         if id(&found).cannot(what)? == entry.id {
             remount(&found, MountFlags::RDONLY).cannot(what)?;
         }

@@ -16,10 +16,10 @@ use rustix::process::{chdir, fchdir, pivot_root};
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::Path;
 
-/// How many mounts are on top of a container's root at most, before they are removed.
+/// The maximum number of mounts that are unmounted from on top of a container's new root.
 const STACK_MAX: usize = 16;
 
-/// How many messages of the kernel about one mount are read.
+/// The maximum number of kernel messages that are read about one failed mount.
 const MESSAGES_MAX: usize = 16;
 
 /// The option of overlayfs that adds one lower layer.
@@ -39,8 +39,8 @@ pub(in super::super) fn try_layer(
     overlay(ADD_LAYER, &layers, &[]).map(drop)
 }
 
-/// Opens the root file system of a container, which is mounted but out of sight. `owner` is the
-/// host's id of root in the container.
+/// Mounts the root file system of a container where no path leads to it yet, and returns it open.
+/// `owner` is the host id of the container's root user.
 pub(super) fn open(
     root: &Root,
     user_namespace: Option<&OwnedFd>,
@@ -61,11 +61,11 @@ pub(super) fn open(
         } => {
             let upper = directory(upper)?;
             let work = directory(work)?;
-            // The container's root directory has the owner and permissions of this one.
+            // The container's `/` takes its owner and permissions from the upper directory.
             super::set_owner(&upper, owner, Some(owner))
                 .and_then(|()| fchmod(&upper, Mode::from_raw_mode(0o755)))
                 .cannot("prepare the upper layer")?;
-            // The highest layer is named first.
+            // overlayfs expects the highest layer first.
             let layers = layers
                 .iter()
                 .rev()
@@ -100,7 +100,7 @@ fn directory(path: &Path) -> Result<OwnedFd, String> {
     open_file(path, flags, Mode::empty()).cannot(format_args!("open {}", path.display()))
 }
 
-/// Creates an independent copy of the mount that a directory is in. It starts at the directory.
+/// Creates a detached bind mount whose root is `directory`.
 fn copy(directory: &OwnedFd, flags: OpenTreeFlags) -> Result<OwnedFd, Errno> {
     let flags = flags
         | OpenTreeFlags::OPEN_TREE_CLONE
@@ -109,7 +109,8 @@ fn copy(directory: &OwnedFd, flags: OpenTreeFlags) -> Result<OwnedFd, Errno> {
     open_tree(directory, "", flags)
 }
 
-/// Opens a layer. With a user namespace, its files belong to the namespace's ids.
+/// Opens a layer directory. With a user namespace, returns an ID-mapped mount, in which the layer's
+/// files belong to that namespace's ids.
 fn layer(path: &Path, user_namespace: Option<&OwnedFd>) -> Result<OwnedFd, String> {
     let original = directory(path)?;
     let Some(namespace) = user_namespace else {
@@ -119,21 +120,23 @@ fn layer(path: &Path, user_namespace: Option<&OwnedFd>) -> Result<OwnedFd, Strin
     let layer = layer.cannot(format_args!("open {}", path.display()))?;
     mount_setattr_idmap(&layer, namespace)
         .cannot(format_args!("map the ids of {}", path.display()))?;
-    // Kernels before 6.15 accept only attached mounts as layers. Each is attached over its
-    // original, and disappears with the old root.
+    // Kernels before 6.15 accept only attached mounts as layers. So attach the ID-mapped mount over
+    // the original directory. It disappears with the old root.
     let both = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH;
     move_mount(&layer, "", &original, "", both).cannot(format_args!("mount {}", path.display()))?;
     Ok(layer)
 }
 
-/// Mounts layers on top of each other, the highest first. `option` is [`ADD_LAYER`]. `writable` are
-/// the upper directory and that for overlayfs itself.
+/// Mounts an overlay of `layers`, given highest first. `option` is the mount option that adds a
+/// layer, always [`ADD_LAYER`] except in tests. `writable` holds the options `upperdir` and
+/// `workdir`.
 fn overlay(
     option: &str,
     layers: &[OwnedFd],
     writable: &[(&str, OwnedFd)],
 ) -> Result<OwnedFd, String> {
-    // The kernel only accepts names of up to 255 bytes here.
+    // Refer to each directory by a short `/proc` path, because the kernel limits an option's value
+    // to 255 bytes.
     let name = |file: &OwnedFd| format!("/proc/self/fd/{}", file.as_raw_fd());
     let fs = fsopen("overlay", FsOpenFlags::FSOPEN_CLOEXEC).cannot("use overlayfs")?;
     let make = || -> Result<OwnedFd, Errno> {
@@ -145,15 +148,16 @@ fn overlay(
             fsconfig_set_string(&fs, *option, name(directory))?;
         }
         fsconfig_create(&fs)?;
-        // The container's devices are in its /dev. Those in layers are ignored.
+        // Disable device files in the image's layers. The container's devices are in its separate
+        // `/dev` mount.
         let attributes = MountAttrFlags::MOUNT_ATTR_NODEV;
         let root = fsmount(&fs, FsMountFlags::FSMOUNT_CLOEXEC, attributes)?;
         hide(&root)?;
         Ok(root)
     };
     let made = match make() {
-        // Older kernels do not accept layers one by one. The version does not tell which ones:
-        // distributions backport the option.
+        // Older kernels cannot add layers one by one, so fall back to a single option string. The
+        // kernel version cannot be used to detect this, because distributions backport the option.
         Err(Errno::INVAL) => {
             let layers: Vec<_> = layers.iter().map(name).collect();
             let mut options = format!("lowerdir={}", layers.join(":"));
@@ -185,7 +189,8 @@ fn overlay_at_once(options: &str) -> Result<OwnedFd, String> {
         Some(options.as_c_str()),
     )
     .cannot("mount the layers")?;
-    // This is the only path that leads to the mount on top of the root directory.
+    // An ordinary lookup of `/` does not enter a mount on top of the root directory. Only this path
+    // does.
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
     open_file("/..", flags, Mode::empty()).cannot("open the mounted layers")
 }
@@ -209,8 +214,8 @@ pub(super) fn enter(tree: &Tree) -> Result<(), String> {
     let change = || -> Result<bool, Errno> {
         fchdir(tree.root())?;
         pivot_root(".", ".")?;
-        // The old root is on top of the new one now, and other mounts may be on top of it. If one
-        // was left, programs could reach the host through `/..`.
+        // The old root is now mounted on top of the new one, and other mounts may be stacked on the
+        // old root. Unmount them all, or programs could reach the host through `/..`.
         for _ in 0..STACK_MAX {
             unmount(".", UnmountFlags::DETACH)?;
             if mount_id("/..")? == mount_id("/")? {
@@ -240,7 +245,7 @@ mod tests {
     use rustix::mount::{MountPropagationFlags, mount_change};
     use std::fs;
 
-    /// Runs the function in its own mount namespace, if this is root.
+    /// Runs `test` in its own mount namespace. Skips it unless this process runs as root.
     fn apart(test: impl FnOnce() + Send + 'static) {
         if !rustix::process::geteuid().is_root() {
             tepui_check::skip("needs root");
@@ -267,7 +272,8 @@ mod tests {
             fs::remove_file(path("upper/name")).unwrap();
             let [low, high, upper, work] =
                 ["low", "high", "upper", "work"].map(|name| super::directory(&path(name)).unwrap());
-            // This kernel rejects the option as older ones reject the real one.
+            // Simulate an older kernel with an unknown option, which this kernel rejects just as
+            // older ones reject `lowerdir+`.
             let writable = [("upperdir", upper), ("workdir", work)];
             let root = overlay("unknown+", &[high, low], &writable).unwrap();
             let too_many = overlay_at_once(&"x".repeat(4096)).unwrap_err();

@@ -30,7 +30,7 @@ const LINKS: [(&str, &str); 5] = [
     ("stdout", "/proc/self/fd/1"),
 ];
 
-/// Settings of the host that programs of a container can read only.
+/// The paths with host settings, which are mounted read-only in a container.
 const READ_ONLY: [&str; 5] = [
     "/proc/bus",
     "/proc/fs",
@@ -39,7 +39,7 @@ const READ_ONLY: [&str; 5] = [
     "/proc/sysrq-trigger",
 ];
 
-/// Information about the host that programs of a container cannot read.
+/// The paths with information about the host, which are masked in a container.
 const HIDDEN: [&str; 13] = [
     "/proc/acpi",
     "/proc/asound",
@@ -56,15 +56,16 @@ const HIDDEN: [&str; 13] = [
     "/sys/firmware",
 ];
 
-/// The size of `/dev/shm` in a container with a root of its own, unless the spec has another.
+/// The default size of `/dev/shm` in a container with its own root file system.
 const SHM_BYTES: u64 = 64 << 20;
 
-/// The size of `/dev/shm` for programs of the host, which may need as much as the host's has.
+/// The size of `/dev/shm` in a container without an image. Its programs may need as much as the
+/// host's own `/dev/shm` offers.
 const SHM_OF_HOST: &str = "50%";
 
 const PROC: &str = "/proc";
 
-/// The group of terminals, by custom.
+/// The conventional id of the `tty` group.
 const TTY: u32 = 5;
 
 /// The mount flags that restrict the kernel's file systems.
@@ -74,9 +75,9 @@ const HARMLESS: MountAttrFlags = MountAttrFlags::MOUNT_ATTR_NOSUID
 
 /// The kernel's file systems of a container, which are attached later.
 pub(super) struct System {
-    /// In the order in which they are attached.
+    /// The mount points and their detached mounts, in the order in which they are attached.
     mounts: Vec<(&'static str, OwnedFd)>,
-    /// Whether the container sees nothing but its own files.
+    /// Whether the container has its own root file system, and so sees none of the host's files.
     is_complete: bool,
 }
 

@@ -15,13 +15,13 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-/// How many links are followed to a mount point that does not exist.
+/// The maximum number of dangling symlinks to follow when creating a mount point.
 const LINKS_MAX: usize = 8;
 
-/// How often a path is looked up again if it is changed in the meantime.
+/// How many times to retry a path lookup that a concurrent rename has disturbed.
 const TRIES_MAX: usize = 32;
 
-/// How the kernel marks the file system of `/proc`.
+/// The magic number of the `proc` file system.
 const PROC: u64 = 0x9fa0;
 
 /// A root directory. No link in it leads out of it.
@@ -34,17 +34,19 @@ pub(in super::super) struct Tree {
 }
 
 impl Tree {
-    /// The host's files, or those of this process's container.
+    /// The tree at this process's root directory: the host's, unless this process is already inside
+    /// a container.
     pub(in super::super) fn of_host() -> Result<Tree, String> {
         Tree::at(Path::new("/"))
     }
 
-    /// The files of another process.
+    /// The tree at another process's root directory.
     pub(in super::super) fn of_process(pid: u32) -> Result<Tree, String> {
         Tree::at(Path::new(&format!("/proc/{pid}/root")))
     }
 
-    /// The container's own files. Missing mount points are created for `owner`.
+    /// The tree of a container's own root file system. Missing mount points are created, and belong
+    /// to `owner`.
     pub(super) fn own(root: OwnedFd, owner: u32) -> Result<Tree, String> {
         let own = mount_id(&root).cannot("find the container's root file system")?;
         Ok(Tree {
@@ -54,13 +56,14 @@ impl Tree {
         })
     }
 
-    /// Lets missing mount points be created in a mount too, because it belongs to the container.
+    /// Marks `mount` as belonging to the container, so that missing mount points may be created in
+    /// it.
     pub(super) fn extend_to(&mut self, mount: &OwnedFd) -> Result<(), String> {
         self.own.insert(mount_id(mount).cannot("find a mount")?);
         Ok(())
     }
 
-    /// The files in a directory.
+    /// The tree whose root is the directory `path`.
     pub(super) fn at(path: &Path) -> Result<Tree, String> {
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let root = open(path, flags, Mode::empty());
@@ -91,7 +94,7 @@ impl Tree {
         flags: OFlags,
         resolve: ResolveFlags,
     ) -> Result<OwnedFd, Errno> {
-        // Links in /proc can lead anywhere.
+        // Do not follow the magic links in /proc, which can lead outside the tree.
         let resolve = resolve | ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
         for _ in 0..TRIES_MAX {
             match openat2(
@@ -101,8 +104,8 @@ impl Tree {
                 Mode::empty(),
                 resolve,
             ) {
-                // A directory on the way was moved, so the kernel cannot tell whether it left the
-                // root.
+                // A directory on the path was renamed during the lookup, so the kernel cannot tell
+                // whether the path left the root. Retry.
                 Err(Errno::AGAIN) => {}
                 result => return result,
             }
@@ -112,7 +115,7 @@ impl Tree {
 
     /// Reads a text file of at most `bytes_max`. A missing one is empty.
     pub(in super::super) fn read(&self, path: &str, bytes_max: usize) -> Result<String, String> {
-        // Opening a named pipe would block.
+        // Without `NONBLOCK`, opening a named pipe would block.
         let file = match self.open(path, OFlags::RDONLY | OFlags::NONBLOCK) {
             Err(Errno::NOENT) => return Ok(String::new()),
             file => File::from(file.cannot(format_args!("open the container's {path}"))?),
@@ -143,7 +146,8 @@ impl Tree {
                 .cannot(&what)?,
             point => point.cannot(&what)?,
         };
-        // This process works with the files in /proc. Nothing may take their place.
+        // Refuse mount points in /proc. This process relies on the files there, so they must not be
+        // replaced.
         let kind = fstatfs(&point).cannot(&what)?.f_type;
         if u64::try_from(kind) == Ok(PROC) {
             return Err(format!(
@@ -153,7 +157,8 @@ impl Tree {
         attach_at(mount, &point).cannot(&what)
     }
 
-    /// Covers a file or directory of the kernel that exists.
+    /// Attaches `mount` over `path`, which is an existing file or directory in one of the kernel's
+    /// file systems.
     pub(super) fn cover(&self, mount: &OwnedFd, path: &str) -> Result<(), Errno> {
         attach_at(mount, &self.open(path, OFlags::PATH)?)
     }
@@ -203,7 +208,7 @@ impl Tree {
                 }
             };
             if made == Err(Errno::EXIST) && links < LINKS_MAX {
-                // There is a link that leads nowhere. Create what it names.
+                // This component is a dangling symlink. Create its target.
                 let target = readlinkat(&directory, *part, Vec::new())?;
                 let target = above.join(OsStr::from_bytes(target.as_bytes()));
                 let rest: PathBuf = parts[index + 1..].iter().collect();
@@ -221,7 +226,8 @@ impl Tree {
         name: &OsStr,
         is_directory: bool,
     ) -> Result<(), Errno> {
-        // A volume belongs to the host. It must not change because of where others are mounted.
+        // Create mount points only in the container's own mounts. A volume belongs to the host, and
+        // must not be modified just because another volume is mounted inside it.
         if !self.own.contains(&mount_id(directory)?) {
             return Err(Errno::XDEV);
         }

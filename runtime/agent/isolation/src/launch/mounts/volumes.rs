@@ -12,15 +12,15 @@ use std::io::Write;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::Path;
 
-/// Creates an independent copy of a mount.
+/// The `open_tree` flags that create a detached copy of a mount.
 const COPY: OpenTreeFlags = OpenTreeFlags::OPEN_TREE_CLONE.union(OpenTreeFlags::OPEN_TREE_CLOEXEC);
 
-/// Something that can be attached.
+/// A detached mount that is ready to be attached in the container.
 pub(super) struct Volume<'a> {
     mount: OwnedFd,
     target: &'a Path,
     access: Access,
-    /// What will belong to the program's user.
+    /// The file or directory that the program's user will become the owner of, if any.
     owned: Option<OwnedFd>,
     /// Whether the volume belongs to the container, so that mount points may be created in it.
     is_own: bool,
@@ -29,10 +29,10 @@ pub(super) struct Volume<'a> {
 /// Whether the container can write to a volume.
 enum Access {
     Write,
-    /// Write, but not follow links.
+    /// Writable, but symlinks in the volume are not followed.
     WriteWithoutLinks,
     Read,
-    /// Read only, and the same for all mounts below it.
+    /// Read-only, including all submounts.
     ReadAll,
 }
 
@@ -59,7 +59,8 @@ pub(super) fn prepare(mounts: &[Mount]) -> Result<Vec<Volume<'_>>, String> {
     opened.collect()
 }
 
-/// Attaches everything in its order. Returns the files that will belong to the program's user.
+/// Attaches the volumes in order. Returns the files that the program's user will become the owner
+/// of.
 pub(super) fn attach(volumes: Vec<Volume<'_>>, tree: &mut Tree) -> Result<Vec<OwnedFd>, String> {
     let mut owned = Vec::new();
     for volume in volumes {
@@ -104,8 +105,8 @@ fn bind(bind: &Bind) -> Result<Volume<'_>, String> {
     flags.set(OpenTreeFlags::AT_RECURSIVE, bind.recursive);
     let mount = open_tree(&source, "", flags).cannot(&what)?;
     let owned = match bind.owned {
-        // The owner is changed through the host's mount, which is not read-only. A file that was
-        // opened only as a path does not allow it.
+        // Reopen the source for changing its owner later. That must go through the host's mount,
+        // which is not read-only, and needs a descriptor without `O_PATH`.
         true => Some(File::open(format!("/proc/self/fd/{}", source.as_raw_fd())).cannot(&what)?),
         false => None,
     };

@@ -12,7 +12,8 @@ pub(in crate::spec) struct Abi {
     /// The ABI's number in filters, one of the kernel's `AUDIT_ARCH_*`.
     pub(super) audit: u32,
     call: fn(usize) -> Option<&'static str>,
-    /// Calls that the crate `syscalls` lacks, or that profiles name differently.
+    /// The names and numbers of calls that the `syscalls` crate lacks, or that profiles name
+    /// differently.
     more: &'static [(&'static str, u32)],
 }
 
@@ -53,7 +54,7 @@ pub(in crate::spec) const ARM: Abi = Abi {
     ],
 };
 
-/// This ABI is only valid on a RISC-V host.
+/// Only valid on a RISC-V host, because it looks up calls in the host's native table.
 const RISCV64: Abi = Abi {
     name: "SCMP_ARCH_RISCV64",
     audit: 0xc000_00f3,
@@ -85,7 +86,8 @@ impl Abi {
     }
 }
 
-/// The multiplexed form of a call on 32-bit x86: the multiplexing call and its first argument.
+/// If 32-bit x86 also offers this call through a multiplexer such as `socketcall`, returns the
+/// multiplexer's name and the first argument that selects the call.
 pub(in crate::spec) fn multiplexed(name: &str) -> Option<(&'static str, u64)> {
     const GROUPS: [(&str, u64, &str); 4] = [
         (

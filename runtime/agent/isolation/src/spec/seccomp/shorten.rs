@@ -32,7 +32,9 @@ pub(super) fn share_answers(program: &[sock_filter]) -> BpfProgram {
     for (place, one) in program.iter().enumerate().rev() {
         let next = result.len();
         if one.code == RETURN {
-            // Any other instruction, including a gate, may fall through to this one.
+            // This return instruction can be dropped only if it is reached by jumps alone, that is,
+            // if it follows another return or a conditional jump. Any other instruction, including
+            // a gate, may fall through to it.
             let before = program[..place].last();
             let is_only_jumped_to =
                 before.is_some_and(|before| before.code == RETURN || is_conditional(before));

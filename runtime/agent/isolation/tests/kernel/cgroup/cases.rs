@@ -10,7 +10,7 @@ use tepui_isolation::cgroup::{Controller, Device, Group, Groups, Limits};
 
 const MIB: u64 = 1 << 20;
 
-/// Longer than anything here takes, even on a busy machine.
+/// A timeout that is longer than any step in these tests takes, even on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The cgroups of one test case. Dropping the value removes them and checks that nothing is left.
@@ -20,7 +20,8 @@ struct Bed {
 }
 
 impl Bed {
-    /// `None` where a case cannot run, with the reason printed.
+    /// Creates the cgroups for a test case. If the case cannot run on this host, prints the reason
+    /// and returns `None`.
     fn new(case: &str, needed: &[Controller]) -> Option<Bed> {
         let name = format!("tepui-test-{}-{case}", std::process::id());
         let groups = Groups::find(&name);
@@ -49,7 +50,7 @@ impl Drop for Bed {
     fn drop(&mut self) {
         for group in self.groups.all().values() {
             let ended = group.end(TIMEOUT).and_then(|()| group.remove());
-            // A second panic would hide the first.
+            // Skip the checks if the test has already failed. A second panic would hide the first.
             if !thread::panicking() {
                 ended.unwrap();
             }
@@ -413,7 +414,7 @@ fn creating_and_entering_is_fast() {
         times[0].push(began.elapsed());
         let files: Vec<PathBuf> = group.procs_files();
         let entered = thread::spawn(move || {
-            // Only version 1 can move a thread alone.
+            // Only cgroup v1 can move a single thread, through its `tasks` files.
             let files = files.iter().filter(|file| file.ends_with("tasks"));
             let began = Instant::now();
             files.for_each(|file| std::fs::write(file, "0").unwrap());
@@ -422,7 +423,7 @@ fn creating_and_entering_is_fast() {
         });
         let (time, task) = entered.join().unwrap();
         times[1].push(time);
-        // A thread can be joined before it has left its groups.
+        // `join` can return before the kernel has removed the thread from its cgroups.
         wait_until("the thread's end", || !task.exists());
         let began = Instant::now();
         let _ = group.statistics(&limits);

@@ -4,8 +4,8 @@
 
 use std::process::Command;
 
-/// Enters a new group that has all controllers. The test program stays open as file 9, because an
-/// ordinary user may not reach it by its path.
+/// A script that enters a new cgroup with all controllers enabled. It keeps the test binary open as
+/// descriptor 9, because an unprivileged user may not be able to reach the binary by its path.
 const ENTER: &str = "exec 9<\"$0\"; cd /sys/fs/cgroup
     echo '+cpu +memory +pids' >cgroup.subtree_control
     mkdir around-$$; cd around-$$; echo 0 >cgroup.procs";
@@ -19,7 +19,7 @@ fn memory_is_limited(prepare: &str, start: &str) {
         return tepui_check::skip("needs a kernel of its own");
     }
     let case = "--exact cgroup::cases::a_container_cannot_exceed_its_memory";
-    // The shell stays in the group, too.
+    // The shell stays in the cgroup too, so the agent is not the only process there.
     let script = format!("{ENTER}\n{prepare}\n{start} /proc/self/fd/9 {case} 2>&1; true");
     let mut command = Command::new("sh");
     command.args(["-ec", &script]);

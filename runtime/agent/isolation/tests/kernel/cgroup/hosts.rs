@@ -8,8 +8,9 @@ use std::process::Command;
 /// An ordinary user.
 const USER: u32 = 65_534;
 
-/// Set for the cases where a test has taken controllers away on purpose. A case that needs one of
-/// them does not count as skipped, because it also runs on the host as it is.
+/// The environment variable that is set when a test has removed controllers on purpose. A case that
+/// needs one of those controllers is then not reported as skipped, because it also runs on the
+/// unmodified host.
 pub const REDUCED: &str = "TEPUI_TEST_REDUCED_HOST";
 
 /// Runs this test binary again, in a mount namespace in which the hierarchy is not mounted.
@@ -25,7 +26,7 @@ fn without(hierarchy: &str) {
     run(&mut command, &std::env::current_exe().unwrap());
 }
 
-/// Adds this test binary and the cases to a command, and runs it.
+/// Appends this test binary and the filter for the cgroup cases to `command`, and runs it.
 fn run(command: &mut Command, binary: &Path) -> String {
     let output = command
         .arg(binary)
@@ -56,7 +57,7 @@ struct Delegated(PathBuf);
 impl Drop for Delegated {
     fn drop(&mut self) {
         for path in [self.0.join("agent"), self.0.clone()] {
-            // An error would hide that of the test.
+            // Ignore errors. A panic here would hide the test's own failure.
             let _ = fs::remove_dir(path);
         }
     }
@@ -71,8 +72,9 @@ fn an_ordinary_user_can_track_processes() {
         return;
     };
     let unified = Path::new(unified.split(' ').nth(1).unwrap());
-    // The checkout can be in a directory that only root may enter. The copy is made by a program,
-    // because a file cannot be run while a child of another test has it open for writing.
+    // Copy the test binary, because the checkout may be in a directory that only root can enter.
+    // Use an external program for the copy: a file cannot be executed while it is open for writing,
+    // and another test's child process could inherit such a descriptor from this process.
     let directory = tempfile::tempdir().unwrap();
     fs::set_permissions(directory.path(), fs::Permissions::from_mode(0o755)).unwrap();
     let binary = directory.path().join("cases");

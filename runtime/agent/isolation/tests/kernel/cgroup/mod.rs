@@ -1,7 +1,7 @@
-//! Cgroups: what they limit, what they report, and that they end everything.
+//! Tests that cgroups apply limits, report usage, and kill all processes.
 //!
-//! The cases run on this host as it is, then without some of its hierarchies, and then under a
-//! kernel that has only version 2. They need root, and are skipped without it.
+//! The cases run on the unmodified host, then with some of its hierarchies unmounted, and then
+//! under a kernel that has only cgroup v2. They need root, and are skipped without it.
 
 mod cases;
 mod enclosed;

@@ -1,18 +1,18 @@
-//! Runs all cases under a kernel with only version 2: user-mode Linux, a kernel that is an ordinary
-//! program. Debian's package `user-mode-linux` has it.
+//! Runs all cases under a kernel that has only cgroup v2. That kernel is User-Mode Linux, which
+//! runs as an ordinary program, from Debian's package `user-mode-linux`.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
-/// Much longer than the cases take, which is half a minute.
+/// The timeout for the guest kernel. The cases normally take half a minute.
 const SECONDS_MAX: &str = "600";
 
 /// A library that makes user-mode Linux work on newer processors.
 const SHIM: &str = include_str!("uml.c");
 
-/// The first program of the guest. The host's files are its own, but it cannot change them.
+/// The guest's init script. The guest uses the host's file system as its root, read-only.
 const INIT: &str = "#!/bin/sh
 export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 export OWN_KERNEL=1
@@ -26,7 +26,8 @@ echo o > /proc/sysrq-trigger
 sleep 10
 ";
 
-/// Compiles the shim. Without a compiler, older processors work nevertheless.
+/// Compiles the shim. Returns `None` if there is no compiler, in which case the test still works on
+/// older processors.
 fn shim(directory: &Path) -> Option<String> {
     let source = directory.join("uml.c");
     let library = directory.join("uml.so");

@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 use tepui_isolation::network::{Attached, Dns, Join, Networks, OwnChildren, PortMapping};
 use tepui_isolation::network::{Children, Running, Settings, within};
 
-/// Longer than any plugin takes, even on a busy machine.
+/// A timeout that is longer than any plugin takes, even on a busy machine.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A bridge with address translation and mapped ports, as most hosts have one.
+/// A typical network: a bridge with NAT and port mappings.
 const FRONT: &str = r#"{"cniVersion": "1.0.0", "name": "front", "plugins": [
     {"type": "bridge", "bridge": "test-front", "isGateway": true, "ipMasq": true,
      "hairpinMode": true, "ipam": {"type": "host-local", "subnet": "10.77.1.0/24",
@@ -27,7 +27,8 @@ const FRONT: &str = r#"{"cniVersion": "1.0.0", "name": "front", "plugins": [
 const BACK: &str = r#"{"name": "back", "type": "bridge", "bridge": "test-back",
     "ipam": {"type": "host-local", "subnet": "10.77.2.0/24"}}"#;
 
-/// A directory with configurations and plugins, removed at the end. Nothing else may be left then.
+/// A temporary directory with network configurations and plugins. It is removed when the test
+/// finishes, and by then no trace of any container may be left.
 pub struct Bed {
     pub directory: tempfile::TempDir,
     pub networks: Networks,
@@ -102,7 +103,7 @@ fn networks(directory: &Path, plugin_timeout: Duration) -> Networks {
     Networks::new(settings, Arc::new(OwnChildren))
 }
 
-/// Detaches these containers. Returns what failed.
+/// Detaches the containers for which `is_over` is true, and returns the error messages.
 fn sweep(networks: &Networks, is_over: impl Fn(&str) -> bool) -> Vec<String> {
     let left = networks.leftovers(is_over).into_iter();
     left.filter_map(|left| left.finish().err())
@@ -218,7 +219,8 @@ fn failures_are_explained_and_leave_nothing() {
         (&["absent"], "the plugin 'absent' is not in"),
         (&["hangs"], "did not end within 1.5 s and was killed"),
     ] {
-        // On a busy host, the real plugins may also exceed the short limit.
+        // Use the short timeout only where it is needed, because the real plugins may also exceed
+        // it on a busy host.
         let agent = match requested {
             ["hangs"] => &impatient,
             _ => &bed.networks,
@@ -229,7 +231,8 @@ fn failures_are_explained_and_leave_nothing() {
             .to_string();
         println!("{error}");
         assert!(error.contains(expected), "{error}");
-        // The failing plugins also fail to detach. Once they are gone, the sweep succeeds.
+        // The failing plugins also fail to detach the container. Once they are replaced by ones
+        // that succeed, so does the sweep.
         for name in ["refuses", "hangs", "absent"] {
             bed.install(name, "exit 0");
         }
@@ -296,8 +299,8 @@ fn nothing_is_left_if_the_agent_dies_while_a_plugin_runs() {
 fn a_plugin_that_hangs_while_it_detaches_is_killed_by_the_next_agent() {
     let bed = Bed::new();
     let at = |name: &str| bed.directory.path().join(name);
-    // The first detach call hangs and keeps a pipe open. The script avoids `exec`, during which a
-    // process has no environment and could not be found.
+    // The plugin hangs on the first detach call, and keeps a pipe open. Its script avoids `exec`,
+    // because the agent finds plugins by their environment, which is briefly empty during `exec`.
     let script = format!(
         "cd {}; test $CNI_COMMAND = DEL && mkdir hangs && {{ sleep 1000 >pipe; exit; }}\n\
          exec /usr/lib/cni/firewall",
@@ -314,7 +317,8 @@ fn a_plugin_that_hangs_while_it_detaches_is_killed_by_the_next_agent() {
     assert!(thread::spawn(move || first.detach(&own)).join().is_err());
     let pipe = fs::File::open(at("pipe")).unwrap();
     let reading = thread::spawn(move || std::io::read_to_string(pipe));
-    // On a busy host this is also too short for the next call, which is repeated below.
+    // Ignore the result. On a busy host, this timeout is also too short for the plugin's next,
+    // normal call, so the detach is repeated below.
     let _ = networks(bed.directory.path(), Duration::from_millis(500)).detach(&name);
     let began = Instant::now();
     while !reading.is_finished() {

@@ -7,7 +7,8 @@ use std::path::Path;
 use std::time::Duration;
 use tepui_isolation::network::{PortMapping, within};
 
-/// Another host at 10.77.9.2, which routes everything through this one.
+/// A script that simulates another host at 10.77.9.2, which routes all its traffic through this
+/// host.
 const NEIGHBOUR: &str = "ip netns add other; ip link add near type veth peer far netns other
     ip address add 10.77.9.1/24 dev near; ip link set near up
     ip -n other address add 10.77.9.2/24 dev far; ip -n other link set far up
@@ -23,7 +24,7 @@ fn other_hosts_reach_mapped_ports_where_forwarding_is_dropped() {
         let connect = || TcpStream::connect_timeout(&to, timeout).is_ok();
         within(Path::new("/run/netns/other"), connect).unwrap()
     };
-    // Only the second has the plugin `firewall`.
+    // Only the network `bridge` has the `firewall` plugin.
     for network in ["front", "bridge"] {
         let mut requests = joins(&[network]);
         requests[0].port_mappings.push(PortMapping {

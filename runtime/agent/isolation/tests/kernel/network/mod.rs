@@ -9,10 +9,12 @@ mod launched;
 
 use std::process::Command;
 
-/// Set for the cases, so that they never run on the host itself.
+/// The environment variable that marks the test's private namespaces. The cases run only if it is
+/// set, and so never on the host itself.
 const BED: &str = "TEPUI_TEST_NETWORK";
 
-/// What the plugins change is hidden behind fresh file systems.
+/// A script that mounts empty file systems over the directories that plugins modify, so that the
+/// host's are not changed.
 const SCRIPT: &str = "
     mount -t tmpfs tmpfs /run
     mkdir -p /var/lib/cni && mount -t tmpfs tmpfs /var/lib/cni

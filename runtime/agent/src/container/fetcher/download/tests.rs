@@ -8,7 +8,7 @@ use std::io::Read;
 use std::time::Duration;
 use tepui_http::{Proxies, Timeouts, connector};
 
-/// Stores what happens.
+/// An observer that records the events of a download.
 #[derive(Default)]
 struct Events {
     failures: Vec<String>,
@@ -29,7 +29,7 @@ impl Observer for Events {
     }
 }
 
-/// Downloads `/file`. Returns its content, and what failed on the way.
+/// Downloads `/file`. Returns its content, and the errors of the attempts that failed.
 async fn fetch(url: &str) -> Result<(Vec<u8>, Vec<String>), String> {
     let timeouts = Timeouts {
         stall: Duration::from_secs(2),
@@ -57,7 +57,8 @@ fn content() -> Vec<u8> {
     (0..100_000_u32).flat_map(u32::to_le_bytes).collect()
 }
 
-/// The part of the content that a request asks for, if it is of version `tag`.
+/// The response of a server whose file has the version `tag`: the requested `range` if the
+/// request's `version` matches, and otherwise the whole file.
 fn part(range: &str, version: &str, tag: &str) -> Reply {
     let start: Option<usize> = range
         .strip_prefix("bytes=")

@@ -76,7 +76,7 @@ impl Changer<'_, '_, '_> {
         }
     }
 
-    /// As [`Self::agent`], but waits a moment for an agent that may be about to connect.
+    /// Like [`Self::agent`], but waits briefly in case the agent is about to reconnect.
     pub(super) fn settled_agent(&mut self, id: &str) -> Result<Option<AgentRow>, Failure> {
         let end = after(self.session, RECONNECT);
         loop {
@@ -150,8 +150,9 @@ impl Changer<'_, '_, '_> {
     }
 }
 
-/// Fails if the agent violates the app's attribute constraints. Constraints on other instances are
-/// ignored, because the scheduler always starts an instance where its volume is.
+/// Fails if the agent violates the app's attribute constraints. Constraints that depend on where
+/// other instances run are ignored, because the scheduler always starts an instance on the agent
+/// that has its volume.
 fn refuse_by_constraints(agent: &AgentRow, demand: &Demand<'_>) -> Result<(), Failure> {
     let mut attributes = BTreeMap::new();
     for (name, value) in agent.attributes.iter() {

@@ -1,6 +1,6 @@
-//! Setup and cleanup of a move or restore. However the command exits, its spare volume is either
-//! attached or wiped, and the app is scaled back up. After `kill -9`, the next command for the app
-//! does this cleanup.
+//! Setup and cleanup of a move or restore, which copies data into a new, unattached volume called a
+//! spare. However the command exits, its spare volume is either attached or wiped, and the app is
+//! scaled back up. After `kill -9`, the next command for the app does this cleanup.
 
 use super::checks::is_absent;
 use super::record::{Progress, Record, Source, Stopped};
@@ -17,7 +17,7 @@ use std::time::Duration;
 /// How long to retry the request that scales the app back up, for example during an election.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What this user's killed commands left behind for one app.
+/// What this user's earlier commands left behind for one app when they were killed.
 pub struct Leftovers<'v> {
     app: String,
     records: Vec<Record>,
@@ -74,8 +74,8 @@ impl Leftovers<'_> {
         effects
     }
 
-    /// Adds a note to a refusal that the app is still scaled down, since a refused command changes
-    /// nothing.
+    /// Appends a note to `refusal` if the app is still scaled down. A refused command changes
+    /// nothing, so it does not scale the app back up either.
     pub fn added_to(&self, refusal: Failure) -> Failure {
         match &self.stopped {
             Some(stopped) => {
@@ -138,7 +138,8 @@ impl<'c> Changer<'c, '_, '_> {
             }
             if let Some(stopped) = progress.stopped {
                 let current = read_app(self.session, &mut self.service, app)?;
-                // If a user has changed the app since, respect their instance count.
+                // Scale the app back up only if no user has changed it since the killed command
+                // scaled it down.
                 let is_unchanged = (stopped.version.iter()).all(|one| *one == current.version);
                 if is_unchanged && stopped.explains(current.instances) {
                     leftovers.stopped = Some(stopped);
@@ -148,7 +149,8 @@ impl<'c> Changer<'c, '_, '_> {
         Ok(leftovers)
     }
 
-    /// Whether the source of a spare volume still exists. If not, the spare may be the only copy.
+    /// Whether the file or volume that a spare volume was copied from still exists. If not, the
+    /// spare may be the only copy of the data.
     fn still_exists(&mut self, source: &Source) -> Result<bool, Failure> {
         let id = match source {
             Source::File(path) => return Ok(Path::new(path).is_file()),
@@ -192,7 +194,8 @@ impl<'c> Changer<'c, '_, '_> {
             let start = attempt.how_to_start().unwrap_or_default();
             return Err(advised(&result.err().unwrap_or(why), &start));
         }
-        // A spare that is neither wiped nor attached is left to the next command.
+        // Keep the record while its spare volume is neither wiped nor attached, so that the next
+        // command cleans it up.
         if attempt.progress.spare.is_none()
             && let Some(record) = attempt.record
         {
@@ -216,8 +219,8 @@ impl<'c> Changer<'c, '_, '_> {
         }
     }
 
-    /// Wipes a spare volume. Checks its state first, because the same call also destroys the
-    /// volumes of stopped instances.
+    /// Wipes a spare volume. Checks first that it is still a spare, because the same API call would
+    /// also destroy the volume of a stopped instance.
     pub(super) fn wipe_spare(&mut self, id: &str) -> Result<(), Failure> {
         let all = read(self.session, &mut self.service)?;
         if all.iter().any(|one| one.id == id && one.is_spare()) {
@@ -235,7 +238,8 @@ impl<'c> Changer<'c, '_, '_> {
             match scale_up(session, &mut self.service, &attempt.progress.app, &stopped) {
                 Ok(()) => Ok(Break(Ok(()))),
                 Err(why) if why.code == code::MISSING => Ok(Break(Err(why))),
-                // A closing terminal sends several signals, so a signal only stops the retries.
+                // A signal stops further retries, but does not abort the request in progress,
+                // because a closing terminal sends several signals.
                 Err(why) if attempt.waiter.check(&self.service).is_err() => Ok(Break(Err(why))),
                 Err(why) => Err(why),
             }

@@ -31,8 +31,8 @@ struct Move<'v> {
     target: AgentRow,
     /// The app's number of instances when the command began.
     instances: u32,
-    /// How the app is scaled down. `None` if the volume's instance is not running, in which case it
-    /// is not started afterwards.
+    /// How the app is scaled down for the copy. `None` if the volume's instance is not running. In
+    /// that case, no instance is started after the move.
     stopped: Option<Stopped>,
     force: bool,
 }
@@ -52,7 +52,8 @@ impl<'c> Changer<'c, '_, '_> {
     ) -> Result<(), Failure> {
         check_archive(file)?;
         let leftovers = self.leftovers(app)?;
-        // The deployment that stopped the app for an interrupted move may still be running.
+        // Force the change if an interrupted move scaled the app down, because that deployment may
+        // still be running.
         steps.force |= leftovers.stopped.is_some();
         let Restore { target, replaced } = self
             .check_restore(app, agent, named, &leftovers, steps)
@@ -146,7 +147,8 @@ impl<'c> Changer<'c, '_, '_> {
             });
             let spare =
                 filled.map_err(|why| advised(&why, &format!("The data stays on {from}")))?;
-            // The deployment that stopped the instance may still be running.
+            // Force the change (`true`), because the deployment that stopped the instance may still
+            // be running.
             this.attach_spare(attempt, &spare, &[old], true)
         })?;
         let back = "`tepui volumes undelete` switches back to the previous volume";
@@ -159,7 +161,8 @@ impl<'c> Changer<'c, '_, '_> {
         done(self.session, steps.consent, &text)
     }
 
-    /// Only cleans up, for a move with nothing left to copy, such as one killed after its copy.
+    /// Runs only the cleanup, for a move that has nothing left to copy. This happens if an earlier
+    /// move was killed after its copy.
     fn only_clean_up(
         &mut self,
         app: &str,
@@ -186,11 +189,13 @@ impl<'c> Changer<'c, '_, '_> {
         steps: Steps,
     ) -> Result<Move<'v>, Failure> {
         let app = &*old.app_id;
-        // The deployment that stopped the app for an interrupted move may still be running.
+        // Force the change if an interrupted move scaled the app down, because that deployment may
+        // still be running.
         let force = steps.force || leftovers.stopped.is_some();
         let definition = self.unlocked(app, force)?;
         if !definition["tepui"]["autoscale"].is_null() {
-            // A request could wake the app on its old volume, and its writes would not be copied.
+            // A request could wake an autoscaled app on its old volume during the move, and its
+            // writes would not be copied.
             let stop = command(&["scale", app, "0"]);
             let text = format!("{app} is autoscaled: suspend it first with `{stop}`");
             return Err(failed(text));
@@ -260,7 +265,8 @@ impl<'c> Changer<'c, '_, '_> {
         let spare = self.until_volume(id, why, &mut attempt.waiter, |one| one.state == "spare");
         let target = spare.and_then(|spare| Endpoint::of(self.session, &self.service, &spare));
         let filled = target.and_then(|target| fill(self, attempt, &target));
-        // If the wipe fails too, the next command repeats it, or the scheduler does after a day.
+        // If the wipe fails too, the next command retries it. Otherwise the scheduler deletes the
+        // spare volume after a day.
         if filled.is_err() && self.wipe_spare(id).is_ok() {
             attempt.progress.spare = None;
         }
@@ -308,7 +314,8 @@ impl<'c> Changer<'c, '_, '_> {
         self.tell(&format!("Copying from {from} to {to}."));
         let origin = Origin::Volume(&order.source);
         attempt.waiter.run(&self.service, spare.fill(&origin))?;
-        // The source agent checks for tasks only while it reads the data, so check the app again.
+        // Verify that the app did not change during the copy. The source agent detects tasks on the
+        // volume only while it is reading the data.
         if read_app(self.session, &mut self.service, app)?.version != version {
             return Err(failed(format!("{app} was changed during the copy")));
         }
@@ -337,7 +344,7 @@ impl<'c> Changer<'c, '_, '_> {
         Ok(())
     }
 
-    /// Waits until `holds` is true of a volume. `why` is the reason shown during the wait.
+    /// Waits until the volume satisfies `holds`. `why` is the reason shown during the wait.
     fn until_volume(
         &mut self,
         id: &str,

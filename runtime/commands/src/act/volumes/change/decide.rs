@@ -14,7 +14,7 @@ use std::ops::ControlFlow::{Break, Continue};
 use std::time::Duration;
 use tepui_page::act::Preview;
 
-/// For how long `wipe` waits until a connected agent has deleted the volume.
+/// How long `wipe` waits for a connected agent to delete the volume.
 const DELETION_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl<'c> Changer<'c, '_, '_> {
@@ -26,8 +26,8 @@ impl<'c> Changer<'c, '_, '_> {
         let app = &taken.first().ok_or_else(|| missing(name))?.app_id;
         taken.retain(|one| one.is_kept());
         if taken.iter().any(|one| one.state == "unknown") {
-            // The time when an unknown volume was discovered says nothing about the age of its
-            // data.
+            // Do not pick the newest volume if some are in the state `unknown`: the time when such
+            // a volume was discovered says nothing about the age of its data.
             taken.retain(|one| one.state == "unknown");
             return match taken.len() {
                 1 => Ok(taken),
@@ -48,7 +48,7 @@ impl<'c> Changer<'c, '_, '_> {
         found.is_ok_and(|found| own < found.instances as usize)
     }
 
-    /// Fails if no task could start on one of these volumes, because its agent is away.
+    /// Fails if any of these volumes is on an unreachable agent, where no task could start.
     fn require_agents_of(&mut self, volumes: &[&Volume]) -> Result<(), Failure> {
         for volume in volumes {
             let agent = self.agent(&volume.agent_id)?;
@@ -70,8 +70,8 @@ impl<'c> Changer<'c, '_, '_> {
         let taken = self.taken(name)?;
         let app = &taken[0].app_id;
         let is_unknown = taken[0].state == "unknown";
-        // Replace nothing in this case, since the app's other volumes may belong to its other
-        // instances.
+        // If a volume in the state `unknown` is recovered for an app that has an instance without a
+        // volume, replace nothing. The app's existing volumes may belong to its other instances.
         let replaced = match is_unknown && named.is_empty() && self.lacks_volume(app) {
             true => Vec::new(),
             false => self.replaced(app, named, taken.len())?,
@@ -175,7 +175,7 @@ impl<'c> Changer<'c, '_, '_> {
         done(self.session, consent, &text)
     }
 
-    /// Waits until the agent has deleted a volume, unless the agent is away.
+    /// Waits until the agent has deleted a volume. Does not wait if the agent is unreachable.
     fn is_deleted(&mut self, volume: &Volume) -> bool {
         let agent = self.agent(&volume.agent_id);
         let is_away = agent.is_ok_and(|agent| is_absent(agent.as_ref()));

@@ -66,7 +66,8 @@ impl Record {
         let new = tempfile::Builder::new()
             .prefix(PREFIX)
             .tempfile_in(directory)?;
-        // Other commands ignore an empty file, so none of them can take this lock first.
+        // There is no race between creating and locking the file: it is still empty, and other
+        // commands do not try to lock empty records.
         new.as_file().lock()?;
         let (file, path) = new.keep()?;
         Ok(Record { file, path })
@@ -91,7 +92,8 @@ impl Record {
     fn take_over(path: PathBuf) -> Option<(Record, Progress)> {
         let file = File::options().append(true).open(&path).ok()?;
         file.try_lock().ok()?;
-        // The record's command may have progressed or finished before it released the lock.
+        // The command that owned the record may have updated or deleted it before releasing the
+        // lock, so check it again.
         if file.metadata().ok()?.nlink() == 0 {
             return None;
         }
@@ -148,7 +150,8 @@ mod tests {
         assert!(abandoned("f", "/db").is_empty());
 
         record.file.write_all(b"\n{\"framework_id\":").unwrap();
-        // A child process of another test could keep the lock of a file that is only closed.
+        // Unlock explicitly. Closing the file is not enough if a child process of another test has
+        // inherited it.
         record.file.unlock().unwrap();
         assert!(abandoned("f", "/web").is_empty() && abandoned("g", "/db").is_empty());
         let (taken, progress) = abandoned("f", "/db").pop().unwrap();

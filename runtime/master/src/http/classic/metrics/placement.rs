@@ -65,7 +65,7 @@ fn idle(seen: &NodeMetrics) -> Vec<Free> {
     idle.collect()
 }
 
-/// The name of each resource, the number to divide its amount by to get the metric's unit, and the
+/// For each resource: its name, the divisor that converts its amount to the metric's unit, and its
 /// amount.
 fn named(amounts: &Amounts) -> [(&'static str, f64, i64); 5] {
     [
@@ -77,7 +77,8 @@ fn named(amounts: &Amounts) -> [(&'static str, f64, i64); 5] {
     ]
 }
 
-/// A shape as a part of a metric's name, e.g. `cpus_0.5_mem_128_gpus_1`.
+/// Formats a task's resource requirements for use in a metric's name, e.g.
+/// `cpus_0.5_mem_128_gpus_1`.
 fn path(shape: &Shape) -> String {
     let amounts = [
         ("cpus", shape.cpu_milli as f64 / 1e3),

@@ -1,7 +1,8 @@
-//! The connections from drivers.
+//! Serves incoming connections from libmesos' scheduler drivers.
 //!
-//! The usual HTTP server abandons a request when its client closes the connection. A driver waits
-//! for no answer, so its last messages, such as TEARDOWN, would be lost there.
+//! The regular HTTP server abandons a request when its client closes the connection. A driver does
+//! not wait for responses before it closes, so that server would lose the driver's last messages,
+//! such as TEARDOWN.
 
 use super::Translator;
 use axum::body::Body;
@@ -21,14 +22,15 @@ use tepui_node::net::Wire;
 use tokio::io::{copy, duplex, join, sink, split};
 use tokio::time::timeout;
 
-/// How long the head of a message may take, once it began.
+/// How long a message's headers may take to arrive, counted from their first byte.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How many bytes of answers may wait for a driver.
 const ANSWERS_BYTES_MAX: usize = 4 << 10;
 
 impl Translator {
-    /// Serves an HTTP connection: here if it begins with a libprocess message, else as `served`.
+    /// Serves an HTTP connection. If it begins with a libprocess message, this module handles it.
+    /// Otherwise the regular server `served` does.
     pub async fn serve(self: Arc<Self>, wire: Wire, served: Served) {
         match is_of_driver(&wire).await {
             true => self.converse(wire, served).await,
@@ -57,7 +59,8 @@ impl Translator {
                     Ok(_) => receiving.await,
                     Err(refusal) => *refusal,
                 };
-                // No other route is served here, so a proxy must not use this connection again.
+                // This connection serves only libprocess messages. Close it, so that a proxy does
+                // not reuse it for other routes.
                 if !is_served {
                     let close = HeaderValue::from_static("close");
                     answer.headers_mut().insert(header::CONNECTION, close);
@@ -81,7 +84,8 @@ impl Translator {
             .header_read_timeout(None)
             .max_buf_size(served.head_bytes_max.saturating_add(1))
             .serve_connection(TokioIo::new(stream), service);
-        // The block drops the pipe when it ends, and that ends `answering`.
+        // When this block finishes it drops its end of the pipe, which makes `answering` finish
+        // too.
         let serving = async move { drop(serving.await) };
         tokio::select! {
             _ = async { tokio::join!(serving, answering) } => {}

@@ -22,7 +22,7 @@ impl Driver {
         Ok(link)
     }
 
-    /// Connects to the driver. A failure is noted for the operator.
+    /// Connects to the driver. A failure is recorded as a refusal, so that operators see it.
     pub(super) async fn connect(&self) -> Option<TcpStream> {
         let link = self.dial().await;
         let note = |error| self.note(Cause::Unreachable, &format!("{:?}: {error}", self.pid));

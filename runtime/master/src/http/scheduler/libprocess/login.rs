@@ -47,7 +47,8 @@ async fn converse(
         _ => None,
     };
     let mut send = async |message: ToDriver| driver.send(link, &message).await.ok();
-    // The driver logs in from a separate pid, on behalf of the scheduler's pid.
+    // The driver logs in from a separate pid. Its first message names the scheduler's pid, for
+    // which the login is made.
     let named = receive(MessageName::Authenticate).await?;
     let scheduler = Driver {
         pid: Pid::read(&named, driver.pid.address().ip())?,
@@ -80,7 +81,8 @@ async fn converse(
     .await
 }
 
-/// The credential that `answer` proves. The reason for a refusal is only for the audit log.
+/// Verifies the driver's `answer` to the challenge, and returns the credential that it proves. The
+/// reason for a refusal goes only to the audit log.
 async fn check(
     driver: &Driver,
     challenge: &str,

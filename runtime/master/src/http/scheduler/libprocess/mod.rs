@@ -1,8 +1,9 @@
-//! Serves schedulers that have the real libmesos inside. It translates between their libprocess
-//! messages and the subscriptions of the HTTP API, so the core cannot tell the two apart.
+//! Serves schedulers that are linked with Mesos' native libmesos. This module translates between
+//! their libprocess messages and the subscriptions of the HTTP API, so the core cannot tell the two
+//! apart.
 //!
-//! Each pid has a tokio task with an inbox: a [`login`], or the [`session`] of a scheduler. These
-//! messages do not pass the gate, because they carry no credential.
+//! Each pid has a tokio task with an inbox, which runs either a [`login`] or the [`session`] of a
+//! scheduler. These messages bypass the authentication gate, because they carry no credential.
 
 mod inbound;
 mod link;
@@ -49,10 +50,12 @@ const PIDS_MAX: usize = 1_024;
 /// others.
 const PIDS_OF_HOST_MAX: usize = 256;
 
-/// How many messages wait for one task. After that, the driver's connection is not read.
+/// The capacity of each pid's inbox. While the inbox is full, nothing more is read from the
+/// driver's connection.
 const INBOX_MAX: usize = 16;
 
-/// The largest message of a login and, in a secure cluster, of a scheduler before its login.
+/// The size limit for login messages. In a secure cluster it also applies to all messages of a
+/// scheduler that has not logged in yet.
 const LOGIN_BYTES_MAX: usize = 4 << 10;
 
 /// The flags for schedulers with the real libmesos.
@@ -102,19 +105,20 @@ struct Inbox {
 
 /// What waits in an inbox.
 enum Delivery {
-    /// The body stays encoded, so that it counts in the budget of all bodies.
+    /// A message from the driver. Its body stays encoded while it waits, so that it still counts
+    /// towards the memory budget for request bodies.
     Message(MessageName, Bytes),
     /// The scheduler's login has succeeded. An insecure cluster checks no credential.
     LoggedIn(Option<Credential>),
 }
 
-/// One pid, and how it has reached this master.
+/// A driver's pid, and the details of how the driver connected to this master.
 #[derive(Clone)]
 struct Driver {
     translator: Arc<Translator>,
     pid: Pid,
     arrival: Arrival,
-    /// This master's address, as the driver has it.
+    /// The address under which the driver knows this master.
     master: SocketAddr,
 }
 
@@ -160,7 +164,8 @@ impl Translator {
         self.flags.libprocess && self.admits(ip) && sender(headers, ip).is_some()
     }
 
-    /// Large bodies need a login, because they could use up the memory for all other requests.
+    /// The size limit for a message from `pid`. A secure cluster allows large bodies only after a
+    /// login, because they could use up the memory that all requests share.
     fn bytes_max(&self, name: MessageName, pid: &Pid) -> usize {
         let is_known = |one: &Inbox| one.has_logged_in && !one.sender.is_closed();
         let is_trusted = !self.is_secure() || self.inboxes.lock().get(pid).is_some_and(is_known);
@@ -170,13 +175,15 @@ impl Translator {
         }
     }
 
-    /// Handles one message. The driver does not read the answer, so refusals are noted too.
+    /// Handles one message. The driver does not read the response, so refusals are also recorded
+    /// for operators.
     async fn receive(self: Arc<Self>, arrival: Arrival, head: Parts, body: Body) -> Response {
         let ip = arrival.from.ip().to_canonical();
         let name = MessageName::of_path(head.uri.path());
         let pid = sender(&head.headers, ip);
         let refuse = |cause: Cause| {
-            // Without a pid, the client is not a driver, and will read the response.
+            // Record the refusal only for a driver. A client without a pid is not a driver, and
+            // reads the reason in the response.
             let is_new = pid.is_some() && refusals::note(&self.mirror, ip, cause, "");
             let why = format!("{}.\n{NOT_SERVED}\n", cause.sentence(ip));
             if !self.is_secure() {
@@ -212,7 +219,8 @@ impl Translator {
                 "This master does not lead.\n",
             );
         }
-        // Behind address translation, the socket has another address than the driver was given.
+        // Behind NAT, the socket's local address differs from the address that the driver connected
+        // to.
         let to = arrival.to;
         let listen = &self.listen;
         let master = SocketAddr::new(
@@ -296,8 +304,9 @@ impl Driver {
         refusals::note(&self.translator.mirror, ip, cause, detail);
     }
 
-    /// The connection as the gate must see it. The secret of a login has not crossed the network,
-    /// so `--libprocess_networks` applies in place of the networks of `tepui security plain`.
+    /// Describes the connection and its credential for the gate. A CRAM-MD5 login never sends the
+    /// secret over the network, so `--libprocess_networks` applies instead of the networks that
+    /// `tepui security plain` allows.
     fn proof(&self, credential: Option<Credential>) -> (Arrival, Option<Credential>) {
         let arrival = Arrival {
             is_tls: credential.is_some(),

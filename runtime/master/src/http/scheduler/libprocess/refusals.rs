@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-/// A cause at one IP is reported again only after it was absent for this long.
+/// A refusal with the same cause and IP address is reported again only if it has not occurred for
+/// this long.
 const REMEMBERED_FOR: Duration = Duration::from_secs(3_600);
 
 /// The maximum number of remembered refusals. Further ones are logged only at the level `debug`.
@@ -62,7 +63,7 @@ impl Refusals {
         (all.len() < REMEMBERED_MAX || all.contains_key(&key)) && all.insert(key, now).is_none()
     }
 
-    /// The sentences about drivers that are still trying.
+    /// One message for each recent refusal, that is, for the drivers that are still retrying.
     #[must_use]
     pub fn recent(&self) -> Vec<String> {
         let all = self.0.lock();
@@ -72,8 +73,9 @@ impl Refusals {
     }
 }
 
-/// Adds a refusal to the status and, if it is new, to the log and the timeline. Returns whether it
-/// is new. Only the log has `detail`, because it may name what others must not see.
+/// Records a refusal for `tepui status` and, if it is new, adds it to the log and the timeline.
+/// Returns whether it is new. `detail` goes only to the log, because it may contain names that not
+/// every viewer is allowed to see.
 pub(super) fn note(mirror: &Mirror, ip: IpAddr, cause: Cause, detail: &str) -> bool {
     let is_new = mirror.refusals().add((cause, ip), Instant::now());
     let sentence = cause.sentence(ip);

@@ -25,15 +25,16 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc::Receiver;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// How long a login lasts without a subscription. The driver tries at least once a minute.
+/// How long a login stays valid if no subscription follows. The driver tries to subscribe at least
+/// once a minute.
 const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A driver that calls without a subscription is aborted after this time. Until then it may learn
-/// of an election from ZooKeeper, and subscribe again.
+/// A driver that sends calls without being subscribed is aborted after this time. The delay lets it
+/// learn about a new leader from ZooKeeper, and subscribe again.
 const UNSUBSCRIBED_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A driver's TEARDOWN and the end of its link arrive on different connections, in any order. So
-/// calls are still accepted for this time.
+/// How long calls are still accepted after the master's connection to the driver has closed. The
+/// driver's TEARDOWN travels on another connection, so it may arrive after the close.
 const LAST_CALLS: Duration = Duration::from_millis(250);
 
 /// The same messages as in Mesos, because some schedulers match on them.
@@ -62,7 +63,7 @@ struct Subscription {
 struct Outbound {
     link: TcpStream,
     events: EventStream,
-    /// Set when the driver is too far behind.
+    /// Closes the connection when the driver has fallen too far behind in reading events.
     hangup: Hangup,
 }
 
@@ -136,7 +137,8 @@ impl Outbound {
     }
 }
 
-/// Whether the driver repeats a SUBSCRIBE that was rejected in this way, and may then succeed.
+/// Whether this rejection of a SUBSCRIBE is temporary, so that the driver's automatic retry may
+/// succeed.
 fn is_temporary(why: &Reject) -> bool {
     matches!(why, Reject::NotLeading { .. } | Reject::Busy(_))
 }
@@ -156,8 +158,8 @@ impl Session {
         read.ok()?.map_err(note).ok()
     }
 
-    /// Waits for a successful subscription. `None` if the driver sends nothing in time. An error is
-    /// to be sent to the driver.
+    /// Waits for a successful subscription. `None` if the driver sends nothing in time. The caller
+    /// must send any returned error to the driver.
     async fn register(&mut self) -> Result<Option<(Subscription, Outbound)>, String> {
         let mut since = Instant::now();
         let mut has_called = false;
@@ -277,7 +279,8 @@ impl Session {
                     let error = ToScheduler::Event(Event::Error { message });
                     self.api().streams.send(subscription.peer, error);
                 }
-                // As in Mesos, the driver does not learn of other rejections.
+                // As in Mesos, the driver is not told about these rejections. They are only
+                // recorded for operators.
                 Err(why @ (Reject::Invalid(_) | Reject::Forbidden(_) | Reject::Busy(_))) => {
                     self.driver.note(Cause::Rejected, &why.to_string());
                 }
@@ -293,11 +296,13 @@ impl Session {
             api.acknowledge(own.peer, called).await;
             return Ok(());
         }
-        // Without an answer, the subscription has ended, and this task ends next.
+        // `None` means that the subscription has been closed. That needs no handling here, because
+        // this tokio task is about to stop.
         api.ask(own.peer, None, called).await.unwrap_or(Ok(()))
     }
 
-    /// Passes on a call with a description of the framework, for which the core needs the caller.
+    /// Sends the core a call that contains a `FrameworkInfo`. The caller's current permissions go
+    /// with it, because the core needs them to check such a call.
     async fn describe(
         &self,
         own: &Subscription,
@@ -308,8 +313,8 @@ impl Session {
         answer.unwrap_or(Ok(()))
     }
 
-    /// Handles a repeated SUBSCRIBE: the driver has not received the response yet, or has lost
-    /// ZooKeeper.
+    /// Handles a repeated SUBSCRIBE. The driver repeats it if it has not received the response yet,
+    /// or if it lost its connection to ZooKeeper.
     async fn repeat(
         &self,
         own: &Subscription,
@@ -325,14 +330,16 @@ impl Session {
             (Arc::make_mut(framework).id).get_or_insert_with(|| own.framework_id.clone());
         }
         self.describe(own, Ok(called)).await?;
-        // The driver has dropped the offers that arrived while it had no leader.
+        // Rescind the outstanding offers: the driver dropped any that arrived while it knew of no
+        // leader.
         if is_return {
             self.rescind_offers(own).await;
         }
         Ok(())
     }
 
-    /// An aborted driver takes no offers, but stays subscribed: it may still tear down.
+    /// Stops the offers to an aborted driver. It stays subscribed, because it may still send
+    /// TEARDOWN.
     async fn deactivate(&self, own: &Subscription) -> Result<(), Reject> {
         let suppress = Called {
             framework_id: Some(own.framework_id.clone()),
@@ -348,7 +355,8 @@ impl Session {
             framework_id: own.framework_id.clone(),
             refuse: Duration::ZERO,
         };
-        // The request fails only if the framework no longer has offers at this master.
+        // Do not wait for the answer: the request fails only if the framework no longer has offers
+        // at this master.
         if let Some(expected) = self.driver.translator.requests.expect_answer() {
             let id = expected.id;
             self.api().node.input(Input::Operator { id, request }).await;

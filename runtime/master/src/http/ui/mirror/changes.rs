@@ -30,7 +30,8 @@ pub struct Changed {
     pub tasks: BTreeSet<(FrameworkId, TaskId)>,
     /// Whether offers were made or rescinded.
     pub offers: bool,
-    /// Whether the leader changed, or more than can be listed.
+    /// Whether the whole state must be read again, because the leader changed or there were too
+    /// many changes to track.
     pub everything: bool,
 }
 

@@ -53,9 +53,9 @@ pub struct Settings {
     pub ended: BTreeSet<FrameworkId>,
     /// The names of replicated schedulers, by their frameworks.
     pub schedulers: BTreeMap<FrameworkId, String>,
-    /// Until when the leader waits for agents.
+    /// The deadline until which the leader waits for missing agents.
     pub agent_wait: Option<AgentWait>,
-    /// Hosts with copies of agents' work directories.
+    /// Conflicts in which a second host runs an agent on a copy of another agent's work directory.
     pub conflicts: Vec<Conflict>,
     /// The tasks on missing agents that schedulers have asked about.
     pub missing_tasks: Vec<(AgentId, FrameworkId, TaskId)>,

@@ -32,7 +32,7 @@ impl Missing {
                 name: Arc::from(""),
                 role: Arc::from("*"),
                 executor_id: Arc::from(""),
-                // Lists show it as unknown, because its agent is missing.
+                // The web UI's lists show this task as unknown, because its agent is missing.
                 state: TaskState::Unreachable,
                 changed_at: agent.since,
                 resources: Amounts::ZERO,

@@ -55,11 +55,11 @@ struct Shared {
     wanted: AtomicU64,
     /// The number of requested refreshes that are complete.
     reads: watch::Sender<u64>,
-    /// Held while an operator's change is applied.
+    /// Held while an operator's change is applied, so that changes run one at a time.
     acting: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// Counts the changes since the mirror was filled. The counts only grow.
+/// Counters of the changes since the mirror was filled. They never decrease.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Update {
     /// The position in the cluster's history, as in `1766608200000:17`. Empty while the mirror is
@@ -88,7 +88,7 @@ impl Mirror {
         &self.0.timeline
     }
 
-    /// Adds a sentence about a scheduler to the timeline.
+    /// Adds an event about a scheduler, with this text, to the timeline.
     pub fn add_framework_event(&self, text: &str) {
         let event = Event::new(super::now(), EventKind::Framework, text);
         self.0.timeline.add(event);

@@ -58,7 +58,7 @@ pub fn roles(cluster: &Cluster, operator: &OperatorState) -> Vec<model::Role> {
             role.offered += sums.offered;
             role.reserved += sums.reserved;
         }
-        // What is reserved counts whether it is in use or not.
+        // Reserved resources count as consumed, whether they are in use or not.
         role.consumed = role.allocated.without(&role.reserved);
         role.consumed += role.reserved;
         role
@@ -136,7 +136,7 @@ mod tests {
                 .for_each(|role| sum += role.allocated);
             sum
         };
-        // Nothing is lost or counted twice at the top.
+        // The top-level roles together account for all used resources exactly once.
         assert_eq!(
             sum(|role| !role.name.contains('/')),
             cluster.tasks().tally().used

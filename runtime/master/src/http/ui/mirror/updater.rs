@@ -44,10 +44,10 @@ pub struct Updater {
     /// Ended tasks by framework, oldest first.
     ended: HashMap<Arc<str>, VecDeque<Arc<str>>>,
     update: Update,
-    /// Distinguishes this copy from earlier ones.
+    /// Distinguishes this filling of the mirror from earlier ones.
     epoch: u64,
     number: u64,
-    /// How many events of the timeline were copied.
+    /// How many of the timeline's events have been copied to the mirror.
     seen: u64,
     /// Tasks whose status was unacknowledged when they were last read. Acknowledgements cause no
     /// notice, so these tasks are polled.

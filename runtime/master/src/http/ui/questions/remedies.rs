@@ -73,8 +73,8 @@ pub fn for_ports(remedy: &Remedy, waiting: Option<&Framework>, all: &Cluster) ->
     }]
 }
 
-/// The fix for agents with full disks. The core only counts them, so their hosts are looked up
-/// here.
+/// The fix for agents with full disks. The core reports only how many there are, so their host
+/// names are looked up here.
 pub fn for_disks(cluster: &Cluster) -> Option<view::Remedy> {
     let mut agents = cluster.agents().values();
     let host = &agents
@@ -86,7 +86,7 @@ pub fn for_disks(cluster: &Cluster) -> Option<view::Remedy> {
     })
 }
 
-/// The fix for agents that are not on the whitelist, which the core only counts.
+/// The fix for agents that are not on the whitelist. The core reports only how many there are.
 pub fn for_whitelist() -> view::Remedy {
     view::Remedy {
         text: "Add their host names to the file of --whitelist on each master.".to_owned(),

@@ -53,7 +53,8 @@ impl MoveRequest<'_> {
         headline
     }
 
-    /// `survival` is `None` without `--survive`.
+    /// Prints and writes the answer of `--drain`. `survival` is `None` unless the user gave
+    /// `--survive`.
     pub(super) fn answer_drained(
         &self,
         emptied: &Emptied<'_>,

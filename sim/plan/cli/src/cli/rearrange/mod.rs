@@ -53,8 +53,8 @@ pub(super) struct Rearrange {
     /// Show the moves of tasks that free the most for their cost, at most this many.
     #[arg(long, value_name = "N", conflicts_with = "drain")]
     pub(super) moves: Option<usize>,
-    /// The goal of the moves. By default spread if moves can repair a constraint; otherwise
-    /// fragments, or machines if no task uses GPUs.
+    /// The goal of the moves. The default is `spread` if moves can repair a violated constraint.
+    /// Otherwise it is `fragments`, or `machines` if no task uses GPUs.
     #[arg(long, value_enum, requires = "moves")]
     goal: Option<GoalName>,
     /// Move tasks so that as many tasks as possible of this shape fit: `cpus=8,mem=65536,gpus=8`.
@@ -62,7 +62,8 @@ pub(super) struct Rearrange {
     /// default for one, or with `constraint=hostname:UNIQUE` for one on each host.
     #[arg(long, value_name = "SHAPE", requires = "moves")]
     for_shape: Option<Wanted>,
-    /// Stop when moves free less than this for each unit of cost, in GPUs, machines or tasks.
+    /// Stop when further moves would free less than this per unit of cost. The unit is GPUs,
+    /// machines or tasks, depending on the goal.
     #[arg(long, value_name = "AMOUNT", default_value_t = 0.0, requires = "moves")]
     min_benefit: f64,
     /// The cost of moving a task: the same for all tasks, its memory in MiB, or the value of its
@@ -169,11 +170,12 @@ struct MoveRequest<'a> {
     about: Headline,
 }
 
-/// Moves for a goal, and what the answer says about them.
+/// The moves that were found for a goal, and the parts of the answer that depend on the goal.
 struct Reached {
     found: Defragmented,
     goal: Goal,
-    /// The goal's name in JSON, and the unit of benefits.
+    /// The goal's name in the JSON output, and the name of the unit in which its benefit is
+    /// counted.
     names: (&'static str, &'static str),
     /// The verdict; `None` to use the default sentence about benefit and cost.
     verdict: Option<String>,
@@ -202,7 +204,8 @@ pub(super) fn run(arguments: &Compact, mut given: Given, session: &Session<'_>) 
     };
     let mut snapshot = &filled.snapshot;
     if wanted.is_for_room() && wanted.for_shape.is_none() {
-        // Tasks that wait have no machine yet from which they could be moved.
+        // Use only the tasks that already run: waiting tasks are on no machine, so they cannot be
+        // moved.
         snapshot = &given.snapshot;
         let now = Baseline {
             machines: snapshot.machines.len(),
@@ -262,7 +265,8 @@ impl MoveRequest<'_> {
         if wanted.goal == Some(GoalName::Spread) || is_open && limits.min_benefit == 0.0 {
             let reached = self.spread(limits.moves);
             if !is_open || !reached.found.groups.is_empty() {
-                // For compatibility, the exit status is 0 unless the user requested this goal.
+                // If the user did not ask for this goal, remaining violations must not count as a
+                // failure: for compatibility, the exit status is then 0.
                 let is_done = reached.is_done || is_open;
                 return Ok(Reached { is_done, ..reached });
             }
@@ -302,7 +306,7 @@ impl MoveRequest<'_> {
         })
     }
 
-    /// Moves as one group, whose benefit is a number of tasks.
+    /// Builds a result in which all `moves` form one group, and the benefit is counted in tasks.
     fn reached(&self, name: &'static str, moves: Vec<Move>, tasks: usize) -> Reached {
         let group = Group {
             cost: self.terms.cost_of(&moves),
@@ -396,7 +400,8 @@ impl MoveRequest<'_> {
             report: &|| moved.report(),
             json: &|| vec![moves_line(&moved, reached, &self.violations)],
             details: &|| {
-                // The figures about fragments say nothing about a repair.
+                // The table of figures is about fragmentation, which is irrelevant when the moves
+                // repair constraints.
                 let tables = [moved.figures(), moved.moves(SHOWN_MAX)];
                 print(
                     &tables[usize::from(is_repair)..],

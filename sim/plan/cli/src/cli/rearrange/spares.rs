@@ -19,13 +19,15 @@ use tepui_plan::compact::usual_steps;
 use tepui_plan::input::Platform;
 use tepui_what_if::{Answer, AnyLoss, Changes, Loss, Losses, Settings, Simulator, values};
 
-/// The most checks that add spares to one plan. Each adds those for one loss.
+/// The maximum number of rounds for one plan. Each round checks the plan, and keeps spare machines
+/// on for one loss that the plan fails.
 const ROUNDS_MAX: usize = 200;
 
 /// How often the drain is retried, each time with twice as much capacity kept free.
 const ATTEMPTS_MAX: u32 = 8;
 
-/// Limits the work of checking whether spares are still needed: the most spares times machines.
+/// Limits the work of checking whether spares are still needed. This is the maximum for the number
+/// of spares multiplied by the number of machines.
 const RELEASES_MAX: usize = 20_000;
 
 pub(super) struct Search<'a> {
@@ -34,14 +36,14 @@ pub(super) struct Search<'a> {
     pub(super) terms: &'a Terms,
     pub(super) measure: &'a Measure,
     pub(super) platform: Platform,
-    /// `host`, or an attribute.
+    /// What is lost: `host`, or the name of an attribute such as `rack`.
     pub(super) field: &'a str,
     pub(super) settings: Settings,
     /// Used only to show progress, because a budget must not affect the verdict.
     pub(super) budget: &'a Budget,
 }
 
-/// A plan that has passed the check.
+/// A drain plan after which the cluster survives all checked losses.
 pub(super) struct Plan {
     pub(super) off: BTreeSet<usize>,
     pub(super) moves: Vec<Move>,
@@ -62,8 +64,9 @@ struct Failure {
 }
 
 impl Search<'_> {
-    /// The best plan that was found; `None` if not even the current cluster survives. `tightest`
-    /// drains the most machines without regard to losses.
+    /// Returns the best plan that survives any one loss, or `None` if not even the current cluster
+    /// survives. The search starts from `tightest`, the plan that drains the most machines without
+    /// regard to losses.
     pub(super) fn best(&self, tightest: &Drained) -> Result<Option<Plan>, PlanError> {
         values(&self.snapshot.machines, self.field)?;
         let snapshot = with_stated_daemons(self.snapshot);
@@ -91,7 +94,8 @@ impl Search<'_> {
         Ok(best)
     }
 
-    /// A plan that survives and switches machines off, from one that was drained under `terms`.
+    /// Turns `drained`, a plan that was computed under `terms`, into a plan that survives any one
+    /// loss and still switches machines off. Returns `None` if no such plan was found.
     fn repaired(
         &self,
         snapshot: &Snapshot,
@@ -105,8 +109,9 @@ impl Search<'_> {
                 Ok(plan) => return Ok(Some(plan)),
                 Err(failure) => failure,
             };
-            // Other losses need capacity too, and the machine with the free capacity may be the one
-            // that is lost.
+            // Keep capacity free for a multiple of the waiting tasks, doubling with each attempt:
+            // other losses need capacity too, and the machine with the free capacity may itself be
+            // lost.
             let wanted = failure.waiting.len() << (attempt + 1);
             failure.waiting = Vec::from_iter(failure.waiting.iter().cycle().take(wanted).cloned());
             let open = (0..terms.open.len()).filter(|machine| terms.open[*machine]);
@@ -130,8 +135,9 @@ impl Search<'_> {
         drain_within(self.snapshot, terms, by, &budget)
     }
 
-    /// Terms that keep as many machines as `tightest`, but evenly in all racks. The fewer tasks the
-    /// largest rack has, the fewer spares are needed.
+    /// Returns terms that keep as many machines on as `tightest` does, but spread them evenly over
+    /// the racks. That needs fewer spares, because the spares must take over the tasks of the
+    /// largest rack.
     fn balanced(&self, tightest: &Drained) -> Terms {
         let machines = &self.snapshot.machines;
         let mut order = Vec::from_iter(0..machines.len());
@@ -157,8 +163,8 @@ impl Search<'_> {
         terms
     }
 
-    /// Keeps machines of `off` on until the cluster survives. The inner error is the failure that
-    /// no spare helps against.
+    /// Keeps machines from `off` switched on as spares, until the cluster survives any one loss.
+    /// The inner `Err` is a loss that no spare makes survivable.
     fn with_spares(
         &self,
         snapshot: &Snapshot,
@@ -187,7 +193,7 @@ impl Search<'_> {
         Ok(Err(Failure::default()))
     }
 
-    /// Switches off the spares that later ones have made unnecessary.
+    /// Switches spares off again if spares that were added later have made them unnecessary.
     fn release(
         &self,
         moved: &Snapshot,
@@ -211,7 +217,8 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Leaves the tasks of spares where they are, if the cluster survives that way too.
+    /// Drops the moves that empty the spares, since spares stay on anyway, provided that the
+    /// cluster still survives without these moves.
     fn drop_needless_moves(
         &self,
         snapshot: &Snapshot,
@@ -241,13 +248,15 @@ impl Search<'_> {
             return Ok(Checked::Survives(None));
         }
         if values(&left.machines, self.field).is_err() {
-            // The machines that are left may all be in one rack.
+            // None of the remaining machines has the attribute, so there are no losses to check.
+            // Count this as a failure after which all tasks wait.
             return Ok(Checked::Fails(Failure {
                 lose: Vec::new(),
                 waiting: left.tasks().cloned().collect(),
             }));
         }
-        // With a budget that has ended, the check ends at the first failure.
+        // An exhausted budget makes the check stop at the first loss that fails, which is all that
+        // is needed here.
         let budget = Budget::of(0);
         let simulator = Simulator::new((&left, self.pending), self.platform, &budget)?;
         let any = AnyLoss {
@@ -273,8 +282,9 @@ impl Search<'_> {
         Ok(Checked::Survives(Some(losses)))
     }
 
-    /// Tasks like those that wait after a loss. An answer has only their number for each
-    /// application, so the largest lost tasks stand for them.
+    /// Returns representatives of the tasks that wait after a loss. `answer` only says how many
+    /// tasks of each application wait, so this picks that many of the application's largest lost
+    /// tasks.
     fn waiting(&self, left: &Snapshot, lost: &[usize], answer: &Answer) -> Vec<Task> {
         let states = answer.best().applications.iter();
         let mut more = BTreeMap::new();
@@ -335,8 +345,9 @@ impl Search<'_> {
                 let admits = |one: &Constraint| one.admits(&moved.machines[*machine]);
                 rules.has_free(*machine, &free[*machine], &tenant) && constraints.iter().all(admits)
             };
-            // A large spare in a small rack helps after the most losses. A constraint that forbids
-            // it now may allow it once other instances have started.
+            // Prefer large spares in small racks, because they help after the most losses. A
+            // machine that a constraint currently forbids is ranked last, but not excluded: the
+            // constraint may allow it once other instances have started.
             let rank = |machine: &usize| {
                 let room = &free[*machine];
                 let size = Reverse((room.cpu_milli, room.memory_mib));
@@ -376,8 +387,9 @@ fn drained_machines(drained: &Drained) -> BTreeSet<usize> {
         .collect()
 }
 
-/// The cluster with constraints that state which applications are per-host daemons. Otherwise
-/// replicas on all machines that stay on would be taken for a daemon, which needs no spare.
+/// Returns the cluster with constraints that explicitly mark which applications are per-host
+/// daemons. Without them, an application that ends up on every remaining machine would be mistaken
+/// for a daemon, and would get no spare capacity.
 fn with_stated_daemons(snapshot: &Snapshot) -> Snapshot {
     let daemons = snapshot.daemons();
     let mut stated = snapshot.clone();

@@ -13,7 +13,9 @@ use tepui_plan::compact::drain::Drained;
 use tepui_what_if::Settings;
 
 impl MoveRequest<'_> {
-    /// Answers with the part of `tightest`, or another plan, that survives any loss of `field`.
+    /// Answers `--survive`: shows which machines can be switched off while the cluster still
+    /// survives the loss of any one value of `field`. The search starts from `tightest`, the plan
+    /// that ignores losses.
     pub(super) fn show_surviving(&self, field: &str, tightest: &Drained, filled: &Filled) -> Done {
         let search = Search {
             snapshot: self.snapshot,
@@ -44,7 +46,8 @@ impl MoveRequest<'_> {
         };
         let mut drained = tightest.with_plan(self.snapshot, &self.terms, &off, moves);
         if evidence.verdict() == Verdict::Survives {
-            // If the tasks of a whole rack have a place, so do those of each of its machines.
+            // Every remaining machine may fail: if the tasks of a whole rack fit elsewhere, so do
+            // the tasks of any single machine in it.
             let left = *drained.spare.end();
             drained.spare = left..=left;
         }

@@ -37,7 +37,7 @@ impl Fragmented<'_> {
     fn with_amounts<T: Copy>(&self, mut columns: Columns<T>, sum: impl Fn(T) -> Sum) -> Columns<T> {
         for at in self.resources() {
             let unit = if matches!(at, 1 | 2) { ", GiB" } else { "" };
-            // Tasks may share a GPU in parts of a few percent.
+            // Show GPUs with two decimals, because a task may use only a few percent of a GPU.
             let cell = |of: f64| Cell::number(amount(of, at), if at == GPUS { 2 } else { 1 });
             let idle = format!("idle {}{unit}", NAMES[at]);
             columns = columns
@@ -88,7 +88,8 @@ impl Fragmented<'_> {
     }
 }
 
-/// Completes a table for programs with all figures of a sum.
+/// Appends columns for all figures of a `Sum`, with machine-readable headers, and returns the
+/// finished table.
 fn with_sums<T: Copy>(mut columns: Columns<T>, sum: impl Fn(T) -> Sum) -> Table {
     let has: fn(Sum) -> [f64; COUNT] = |sum| sum.has;
     for (prefix, of) in [

@@ -1,4 +1,5 @@
-//! Lists the kinds of tasks that could use idle resources. What none of them can use is stranded.
+//! Lists the kinds of tasks that could use idle resources. An idle resource that none of these
+//! kinds can use is stranded.
 
 use super::Fragmented;
 use crate::report::words::{count, first_of};

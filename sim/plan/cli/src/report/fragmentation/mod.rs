@@ -1,7 +1,8 @@
 //! Reports on idle resources that tasks cannot use: how much, where and why.
 //!
-//! The page has one measure, what is stranded, and follows one resource from the headline to the
-//! machines. Fragments of GPUs are only in JSON and CSV.
+//! The HTML report uses a single metric, the stranded amount. It focuses on one resource, from the
+//! headline down to the individual machines. GPU fragmentation appears only in the JSON and CSV
+//! output.
 
 mod groups;
 mod kinds;
@@ -19,7 +20,7 @@ use tepui_plan::fit::stranded::{COUNT, GPUS, Kind, Stranded};
 /// The names of resources in the text.
 const NAMES: [&str; COUNT] = ["cpus", "memory", "disk", "ports", "GPUs"];
 
-/// The unit of each resource in the text, and how many units of the input it has.
+/// The unit in which each resource is shown, and how many units of the input make up one of it.
 const UNITS: [(&str, f64); COUNT] = [
     ("cpus", 1000.0),
     ("GiB", 1024.0),
@@ -33,8 +34,8 @@ const UNITS: [(&str, f64); COUNT] = [
 pub struct OfMachine {
     /// Its name.
     pub name: String,
-    /// The attributes of the machine with their values. The kind of machine is one of them, which
-    /// the report adds.
+    /// The machine's attributes with their values, by which the report groups machines. This
+    /// includes the attribute "kind of machine", which the report adds itself.
     pub groups: BTreeMap<String, String>,
     /// How much of each resource the machine has, in the units of the input.
     pub has: [i64; COUNT],
@@ -44,7 +45,7 @@ pub struct OfMachine {
     pub stranded: [i64; COUNT],
     /// Why each stranded resource is stranded.
     pub because: [Option<Cause>; COUNT],
-    /// The fragmentation of the machine by the measure, in thousandths of a GPU.
+    /// The machine's GPU fragmentation, in thousandths of a GPU.
     pub fragment_milli: f64,
 }
 
@@ -137,7 +138,8 @@ impl Sum {
     }
 }
 
-/// Why no more tasks fit on a machine after as many as possible were added.
+/// Describes in words why a machine accepts no more tasks once it has been filled as far as
+/// possible.
 fn blamed(cause: Cause) -> &'static str {
     let lacks = match cause {
         Cause::Forbidden => return "a constraint or a limit",
@@ -153,7 +155,8 @@ fn blamed(cause: Cause) -> &'static str {
     }
 }
 
-/// Like [`blamed`], but "GPUs run out first" would not explain why GPUs are idle.
+/// Like [`blamed`], except if the resource that runs out is `resource` itself. "GPUs run out first"
+/// would not explain why GPUs are idle, so the text then says that the remainder is too small.
 fn reason(cause: Cause, resource: usize) -> &'static str {
     match blamed(cause).strip_prefix(NAMES[resource]) {
         Some(rest) if rest.starts_with(" run") => TOO_SMALL,
@@ -238,7 +241,9 @@ impl Fragmented<'_> {
         self.first_by(|machine| (machine.stranded[at], machine.has[at] > 0, machine.idle[at]))
     }
 
-    /// For JSON: the machines with the most fragments, or without GPUs with the most stranded.
+    /// The machines for the JSON output. If GPUs are the most important resource, these are the
+    /// machines with the most GPU fragments; otherwise those with the most of that resource
+    /// stranded.
     #[must_use]
     pub fn worst(&self) -> Vec<&OfMachine> {
         match self.dearest() {

@@ -1,4 +1,5 @@
-//! The parts of the page with pictures. All but the last are about the resource of the headline.
+//! The sections of the report that have pictures. All but the last section are about the resource
+//! that the headline names.
 
 use super::{Fragmented, NAMES, Sum, UNITS, amount, in_words, is, machines_with, reason};
 use crate::report::figure::{groups, row};
@@ -10,7 +11,8 @@ use tepui_render::{Row, Shape, Stacks, Tone};
 /// The most bars in a picture.
 pub(super) const BARS_MAX: usize = 24;
 
-/// A bar that begins with what is stranded, so that this part is easy to compare.
+/// A stacked bar with three segments: stranded, other idle, and used. The stranded segment comes
+/// first, so that it is easy to compare between bars.
 fn bar(name: &str, sum: &Sum, resource: usize, scaled: impl Fn(f64) -> f64) -> Row {
     let [has, idle, stranded] = [sum.has, sum.idle, sum.stranded].map(|all| all[resource]);
     row(name, [stranded, idle - stranded, has - idle].map(scaled))
@@ -63,7 +65,7 @@ impl Fragmented<'_> {
         }
     }
 
-    /// A sentence about how few machines have half of the stranded resource.
+    /// A sentence that says how many machines account for half of the stranded resource.
     pub(crate) fn concentration(&self) -> String {
         let dearest = self.dearest();
         let mut all: Vec<i64> = self.machines.iter().map(|m| m.stranded[dearest]).collect();

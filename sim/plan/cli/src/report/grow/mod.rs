@@ -16,13 +16,14 @@ const KINDS_NAMED_MAX: usize = 6;
 /// The most kinds of tasks in the table on the page.
 const KINDS_LISTED_MAX: usize = 40;
 
-/// The most moves of each purchase in a table for people.
+/// The maximum number of moves to list for each purchase in a human-readable table.
 const MOVES_LISTED_MAX: usize = 40;
 
-/// Of more types than this, tables and pictures show only those that are bought.
+/// If there are more machine types than this, tables and pictures show only the types that the plan
+/// buys.
 const TYPES_LISTED_MAX: usize = 64;
 
-/// The machines to buy for each moment.
+/// The result of `plan grow`: the machines to buy at each stage of growth.
 #[derive(Clone, Debug)]
 pub struct Grown<'a> {
     /// The number of existing machines.
@@ -122,7 +123,8 @@ impl Grown<'_> {
         joined(bought, " and ")
     }
 
-    /// What is enough after some moves: `only 2 small for 1,000 after 1 move of a running task`.
+    /// Describes a purchase that is enough if some tasks are moved: `only 2 small for 1,000 after 1
+    /// move of a running task`.
     fn instead(&self, after: &AfterMoves, only: &str) -> String {
         let moves = match after.moves.len() {
             0 => String::new(),
@@ -173,7 +175,8 @@ impl Grown<'_> {
         all
     }
 
-    /// A price. It has decimals only if it or any price of the plan needs them.
+    /// Formats a price. Decimals are shown only if this price, or any other price in the plan, is
+    /// not a whole number.
     fn price(&self, milli: i64) -> Cell {
         let points = self.points().iter();
         let all = points.flat_map(|point| [point.price_milli, point.bound_milli]);
@@ -400,7 +403,8 @@ impl Grown<'_> {
         Figure::new("bought", reading, labels, stacks(&kinds, &[], rows))
     }
 
-    /// The tables for people: moves, machines to give back, and the moments.
+    /// The human-readable tables: the moves, the machines to give back, and the purchases at each
+    /// stage of growth.
     #[must_use]
     pub fn tables(&self) -> Vec<Table> {
         let moved = (!self.moved.is_empty()).then(|| self.moves(&self.moved, MOVES_LISTED_MAX));

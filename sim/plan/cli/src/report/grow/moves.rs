@@ -33,8 +33,8 @@ impl Grown<'_> {
         table
     }
 
-    /// The moves that free capacity for daemons, or those of the exchange. At most one of the two
-    /// has moves.
+    /// The moves that free capacity for daemons, or else the moves needed to exchange existing
+    /// machines for cheaper ones. At most one of the two applies.
     pub(super) fn other_moves(&self) -> Option<&AfterMoves> {
         let daemons = self.daemons.as_ref().map(|(after, _)| after);
         daemons.or(self.exchange.as_ref().map(|one| &one.after))
@@ -49,7 +49,8 @@ impl Grown<'_> {
     }
 }
 
-/// The last row of a table that shows only `most` of `all` rows.
+/// The text of a last row that says how many rows are omitted, for a table that shows only `most`
+/// of `all` rows.
 fn rest(all: usize, most: usize) -> Option<String> {
     (all > most).then(|| format!("{} more: see --csv", count(all - most)))
 }

@@ -258,8 +258,8 @@ fn soft_constraints_hold_no_machines() {
     };
     assert_eq!(needed(&hard, 6), Some(6));
     let (large, softened) = soften(&hard, Soft::Large, &Daemons::default());
-    // The constraints of the small application still count. Its second task needs a third machine,
-    // because first fit fills the other one before.
+    // The small application keeps its constraint. Its second instance needs a third machine,
+    // because FirstFit has already filled the second machine with other tasks.
     assert_eq!((needed(&large, 2), softened.len()), (Some(3), 1));
     let (all, softened) = soften(&hard, Soft::All, &Daemons::default());
     assert_eq!((needed(&all, 2), softened.len()), (Some(2), 2));
@@ -297,7 +297,8 @@ fn a_move_heeds_constraints() {
 
 #[test]
 fn an_application_is_not_taken_for_a_daemon_after_the_moves() {
-    // Six machines are open. Five of them run `web`, and the sixth gets it from the closed one.
+    // Five of the six open machines run `web`. The instance on the closed machine moves to the
+    // sixth, so that `web` then runs on every open machine, like a daemon.
     let running = [(0, 1), (1, 1), (2, 1), (3, 1), (4, 1), (6, 1), (5, 1)];
     let mut snapshot = cpus(of_four_cpus(7), &running);
     snapshot.machines[6].closed = true;

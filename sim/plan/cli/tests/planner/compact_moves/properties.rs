@@ -1,4 +1,5 @@
-//! Carries out the moves that were found in random clusters, and checks what they bring.
+//! Carries out the moves that the planner finds in random clusters, and checks that they have the
+//! claimed effect.
 
 use super::*;
 use crate::clusters::{a_cluster, a_policy, a_shape};

@@ -30,8 +30,9 @@ fn small(seed: u64, constraint: &str) -> Snapshot {
     snapshot
 }
 
-/// The fewest moves after which the machines of the tasks are as wanted, from all placements that
-/// fit. It ignores whether the moves have a valid order, so no plan has fewer.
+/// The minimum number of moves to reach a placement that `wanted` accepts, found by trying all
+/// placements that fit. It does not check that the moves can be made in some order, so it is a
+/// lower bound for any real plan.
 fn fewest(snapshot: &Snapshot, wanted: impl Fn(&[usize], [i64; 3]) -> bool) -> Option<usize> {
     let all = &snapshot.running;
     let each = (0..3_usize.pow(all.len() as u32)).filter_map(|code| {
@@ -85,7 +86,8 @@ fn spreading_takes_mostly_the_fewest_moves() {
         let snapshot = small(seed, constraint);
         let moves = spread(&snapshot, &free_terms(&snapshot), 9, &Budget::default());
         let left = violations(&carry_out(&snapshot, &moves).unwrap());
-        // Every third task is an instance, so there are at most three.
+        // Every third task belongs to the constrained application, which therefore has at most
+        // three instances. Both constraints then mean at most one instance per machine.
         let best = fewest(&snapshot, |to, _| {
             let own = || to.iter().step_by(3);
             (0..3).all(|machine| own().filter(|to| **to == machine).count() < 2)

@@ -21,7 +21,7 @@ fn allowed<'a>(constraint: &str, racks: &[&'a str], taken: &[usize]) -> Vec<&'a 
 fn is_and_equals_compare_texts_and_numbers() {
     let racks = ["a", "ab", "2", "2.0", "2.5"];
     for name in ["IS", "EQUALS"] {
-        // Unlike `CLUSTER`, they do not depend on other instances.
+        // Unlike `CLUSTER`, `IS` and `EQUALS` do not depend on where other instances run.
         assert_eq!(allowed(&format!("rack:{name}:a"), &racks, &[1]), ["a"]);
         let numbers = allowed(&format!("rack:{name}:2.00"), &racks, &[]);
         assert_eq!(numbers, ["2", "2.0"]);

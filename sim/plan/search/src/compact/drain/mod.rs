@@ -1,9 +1,10 @@
 //! Finds the machines that could be switched off now, because all tasks fit on the others.
 //!
-//! First, [`kept`] proves how many machines must stay on, and says which types of machines these
-//! should be. Then a policy empties one machine after another, as long as its tasks fit elsewhere.
-//! That leaves many small gaps in which no task fits. So `pack` also exchanges tasks of machines
-//! that stay on, and `sequence` finds the moves that lead to its result.
+//! First, [`kept`] proves a lower bound for the number of machines that must stay on, and suggests
+//! their types. Then a policy empties one machine after another, as long as its tasks fit
+//! elsewhere. That leaves many small gaps in which no task fits. So `pack` also rearranges the
+//! tasks on the machines that stay on, and `sequence` finds the moves that lead to the resulting
+//! placement.
 
 mod pack;
 mod sequence;
@@ -22,11 +23,12 @@ use std::ops::RangeInclusive;
 use tepui_core::placement::{Amounts, Capacity, Free, Measure, Policy};
 use tepui_core::rng::mix;
 
-/// How many turns without progress are spent on a machine in the first round. Each further round
-/// has four times as many, up to the second number times the cluster's tasks.
+/// Limits the turns without progress that are spent on emptying one machine. The first number is
+/// the limit in the first round, and each further round multiplies it by four. The rounds stop when
+/// it exceeds the second number times the number of tasks.
 const STALL_LIMIT: (usize, usize) = (100, 30);
 
-/// A round ends after so many machines that could not be emptied.
+/// A round stops once this many machines could not be emptied.
 const FAILURES_MAX: usize = 8;
 
 /// Whether one machine could be drained.
@@ -58,17 +60,17 @@ pub struct Drained {
     pub moves: Vec<Move>,
     /// The cost of these moves.
     pub cost: i64,
-    /// After these moves, how many of the remaining machines are spare: if any one of them was
-    /// lost, its tasks would still fit on the others, and no other task would have to move. At
-    /// least and at most.
+    /// Lower and upper bounds for the number of remaining machines that are spare after these
+    /// moves. A machine is spare if, were it lost, its tasks would fit on the other machines
+    /// without moving any other task.
     pub spare: RangeInclusive<usize>,
     /// The resources of all machines with `together` set.
     pub freed: Sums,
 }
 
 impl Drained {
-    /// The same result with another plan: `moves` drain the machines in `off`. How many of the
-    /// others are spare is not known then.
+    /// Returns this result with another plan, in which `moves` drain the machines in `off`. The
+    /// number of spare machines is not computed for the new plan.
     #[must_use]
     pub fn with_plan(
         &self,
@@ -112,7 +114,8 @@ pub fn drain(
     drain_within(snapshot, terms, (measure, policy, seed), &budget)
 }
 
-/// Finds the machines that could be drained. A policy places their tasks where that is enough.
+/// Finds the machines that could be drained, within a budget. The moved tasks are placed by a
+/// policy; other tasks are rearranged only if that drains more machines.
 ///
 /// # Panics
 /// If a move that was found cannot be carried out. This would be a bug.
@@ -190,7 +193,7 @@ fn candidates(snapshot: &Snapshot, terms: &Terms) -> Vec<Drainable> {
     all
 }
 
-/// What each machine has for tasks that do not end with it.
+/// The capacity of each machine, minus the resources of its per-host daemons.
 fn capacities(snapshot: &Snapshot, terms: &Terms) -> Vec<Capacity> {
     let machines = snapshot.machines.iter();
     let mut all: Vec<Capacity> = machines.map(|machine| machine.capacity).collect();
@@ -206,7 +209,7 @@ fn capacities(snapshot: &Snapshot, terms: &Terms) -> Vec<Capacity> {
     all
 }
 
-/// The machines that must stay on, whatever is moved.
+/// A lower bound for the number of machines that must stay on, whichever tasks are moved.
 fn must_stay(snapshot: &Snapshot, terms: &Terms, all: &[Drainable], has: &[Capacity]) -> Kept {
     let tasks = snapshot
         .running
@@ -225,7 +228,9 @@ fn must_stay(snapshot: &Snapshot, terms: &Terms, all: &[Drainable], has: &[Capac
             .iter()
             .filter_map(|one| per_host(one, &snapshot.machines));
         let each = each.min()?.max(1) as usize;
-        // Instances that started before the constraint was set may stay together.
+        // A host may have more instances than the limit `each`, if they started before the
+        // constraint was set. They may stay there, so count at most `each` instances per host when
+        // computing how many hosts the application needs.
         let apart: usize = counts.values().map(|count| each.min(*count)).sum();
         Some(apart.div_ceil(each))
     });
@@ -239,13 +244,13 @@ struct Search<'a> {
     start: Board<'a>,
     machines: Vec<Drainable>,
     by: (&'a Measure, Policy, u64),
-    /// No plan drains more machines.
+    /// An upper bound for the number of machines that any plan can drain.
     most: usize,
     budget: &'a Budget,
 }
 
 impl<'a> Search<'a> {
-    /// The machines that need not stay, those first that are cheap to empty.
+    /// The machines that may be drained, sorted by the cost of emptying them, the cheapest first.
     fn cheapest_first(&self) -> Vec<usize> {
         let free = |machine: &usize| !self.machines[*machine].held;
         let mut order: Vec<usize> = (0..self.machines.len()).filter(free).collect();
@@ -253,8 +258,8 @@ impl<'a> Search<'a> {
         order
     }
 
-    /// Whether each machine should stay on according to the bound. Of each type, these are the
-    /// machines that cost the most to empty.
+    /// For each machine, whether it is expected to stay on. `kept` says how many machines of each
+    /// type must stay; the ones that cost the most to empty are chosen.
     fn expected(&self, kept: &Kept) -> Vec<bool> {
         let mut stays: Vec<bool> = self.machines.iter().map(|one| one.held).collect();
         for (mut machines, count) in kept.of_type.iter().cloned() {
@@ -264,8 +269,9 @@ impl<'a> Search<'a> {
         stays
     }
 
-    /// The cluster as it is. Among equal scores, tasks go to machines that must stay or that are
-    /// late in this order, because these will probably not be emptied.
+    /// A board with the current cluster, before any move. Among targets with equal scores, it
+    /// prefers machines that must stay on or that come late in `order`, because these will probably
+    /// not be emptied.
     fn start(&self, order: &[usize]) -> Board<'a> {
         let held = (0..self.machines.len()).filter(|machine| self.machines[*machine].held);
         let mut board = self.start.clone();
@@ -288,8 +294,9 @@ impl<'a> Search<'a> {
         self.budget.tell(format!("{count} {text} {most}"));
     }
 
-    /// Checks whether the policy finds other places for all tasks of a machine. If so and `keeps`
-    /// is set, they are moved and the machine is closed. The error is a task without a place.
+    /// Checks whether the policy can place all tasks of `machine` elsewhere. If so and `keeps` is
+    /// set, the moves stay on the board and the machine is closed. On failure, returns a task that
+    /// could not be placed.
     fn empty(&self, board: &mut Board<'a>, machine: usize, keeps: bool) -> Result<(), usize> {
         let ((measure, policy, seed), before) = (self.by, board.moves.len());
         let blocked = board.largest_first(machine).into_iter().find(|task| {
@@ -369,24 +376,28 @@ impl<'a> Search<'a> {
             .expect("there are some")
     }
 
-    /// The plan that leads to the placement of a board, or as near as moves can get.
+    /// Returns a plan whose moves lead to the placement in `goal`, or as close to it as possible.
     fn reach(&self, goal: &Board<'a>, order: &[usize]) -> Board<'a> {
         let mut plan = self.start(order);
         sequence::reach(&mut plan, goal);
-        // This also runs after the budget has ended, because it saves what the search has found.
+        // If the moves drain fewer machines than `goal`, try to drain more greedily. This ignores
+        // the budget, because the search's progress would otherwise be lost.
         let is_short = self.count(&plan) < self.count(goal);
         self.greedy(&mut plan, order, |_| is_short);
         plan
     }
 
-    /// A placement on as few machines as the budget allows. A policy has emptied `known` machines.
+    /// Searches for a placement of all tasks on as few machines as possible, within the budget.
+    /// `by` has the candidate machines, and whether each machine is expected to stay on. `known` is
+    /// the number of machines that a policy alone has emptied.
     fn pack(&self, rooms: &[Free], by: (&[usize], &[bool]), known: usize) -> Board<'a> {
         let mut order = by.0.to_vec();
         let stays = by.1;
         let staying = rooms.iter().zip(stays).filter(|(_, stays)| **stays);
         let there = total(staying.map(|(room, _)| Amounts::of_free(room)));
         let mut packing = Packing::new(self.start.clone(), rooms, &there, self.by.2);
-        // If these machines cannot all be drained, starting with the small ones drains the most.
+        // Try small machines first: if not all candidates can be drained, that order drains the
+        // largest number.
         let size = |one: usize| packing.size(&Amounts::of_free(&rooms[one])).to_bits();
 
         order.sort_by_key(|machine| (stays[*machine], size(*machine)));

@@ -16,20 +16,22 @@ use std::collections::BTreeMap;
 use tepui_core::placement::{Amounts, Free};
 use tepui_core::rng::SplitMix64;
 
-/// How many machines are searched for free capacity, and then for tasks to displace.
+/// Limits for placing one task: how many machines are checked for free capacity, and how many are
+/// then checked for tasks that it could displace.
 const TRIED: (usize, usize) = (256, 16);
 
-/// The most tasks that one task replaces.
+/// The maximum number of tasks that one task may displace.
 const ASIDE_MAX: i64 = 3;
 
-/// How many times its weight a task counts on the machine where it runs, because it costs a move.
+/// The factor on the weight of a task that is still on its original machine. Displacing such a task
+/// is more expensive, because it adds a move.
 const AT_HOME: f64 = 1.3;
 
 /// The search for places.
 pub(super) struct Packing<'a> {
     pub(super) board: Board<'a>,
-    /// For constraints, a task without a place still counts where it was. So it can go only where a
-    /// real move could take it.
+    /// The rules for checking constraints. In these, a displaced task still counts on its previous
+    /// machine until it is placed again, so that it can go only where a real move could take it.
     counted: Rules,
     /// The free resources of each machine if only per-host daemons run on it.
     rooms: Vec<Free>,
@@ -42,9 +44,10 @@ pub(super) struct Packing<'a> {
     worth: [f64; 5],
     /// The weight of a task of each kind.
     weights: Vec<f64>,
-    /// The tasks without a place.
+    /// The tasks that still have to be placed.
     left: Vec<usize>,
-    /// Where tasks were before the search for the current machine moved them.
+    /// The previous placements of the tasks that were moved while trying to empty the current
+    /// machine.
     before: BTreeMap<usize, Placement>,
     random: SplitMix64,
 }
@@ -53,12 +56,14 @@ pub(super) struct Packing<'a> {
 #[derive(Default)]
 struct Exchange {
     task: usize,
-    /// The tasks of one machine, the heaviest first: the weight, the index, what it requests, and
-    /// the most that it or a later one requests.
+    /// The tasks of one machine that could be displaced, the heaviest first. Each entry has the
+    /// task's weight, its index, its request, and the largest request among it and all later
+    /// entries.
     tasks: Vec<(f64, usize, Amounts, Amounts)>,
     chosen: Vec<usize>,
     best: Vec<usize>,
-    /// The weight of `best`, or of the task itself while there are none.
+    /// The weight to beat: the total weight of `best`, or the weight of the task to be placed if no
+    /// set has been found yet.
     weight: f64,
     steps: u64,
 }
@@ -97,7 +102,8 @@ impl<'a> Packing<'a> {
         }
     }
 
-    /// The weight of resources before any is gained. Negative amounts count as 0.
+    /// The initial weight of a task that requests these resources, before the search increases it.
+    /// Negative amounts count as 0.
     pub(super) fn size(&self, amounts: &Amounts) -> f64 {
         let parts = self.worth.iter().zip(amounts.to_array());
         parts.map(|(worth, one)| worth * one.max(0) as f64).sum()
@@ -107,7 +113,8 @@ impl<'a> Packing<'a> {
         self.size(&Amounts::of_shape(self.board.shape(task)))
     }
 
-    /// Whether the tasks of a machine may leave it, and the others have enough free in total.
+    /// Whether a machine is worth trying to empty: all its tasks may be moved, and the other
+    /// machines have enough free resources in total.
     pub(super) fn may_empty(&mut self, machine: usize) -> bool {
         let others = self.stay.iter().filter(|other| **other != machine);
         let free = total(others.map(|other| Amounts::of_free(&self.board.free[*other])));
@@ -118,8 +125,8 @@ impl<'a> Packing<'a> {
         tasks.iter().all(|task| self.loose[*task]) && free.contains(&asked)
     }
 
-    /// Empties and closes a machine, or changes nothing. Gives up when the budget is exhausted, or
-    /// after `stall_limit` turns without progress.
+    /// Tries to empty and close a machine; on failure, nothing changes. Gives up when the budget is
+    /// exhausted, or after `stall_limit` turns without progress.
     pub(super) fn empty(&mut self, machine: usize, stall_limit: usize, budget: &Budget) -> bool {
         self.stay.retain(|other| *other != machine);
         self.before.clear();
@@ -162,7 +169,8 @@ impl<'a> Packing<'a> {
         self.board.put(task, at);
     }
 
-    /// Places one task, perhaps instead of others, or makes its kind heavier.
+    /// One step of the search: places one task, displacing others if necessary. If that is
+    /// impossible, increases the weight of the task's kind instead.
     fn turn(&mut self) {
         let index = self.random.below(self.left.len());
         let task = self.left[index];
@@ -180,7 +188,8 @@ impl<'a> Packing<'a> {
             return;
         };
         exchange.best.iter().for_each(|other| self.lift(*other));
-        // A limit or a reservation may still refuse the task. Then the others return later.
+        // A limit or a reservation may still forbid the task here. It then stays unplaced, and the
+        // tasks that were just displaced are placed again in later turns.
         let free = &self.board.free[machine];
         let tenant = self.board.tenant(task);
         if self.board.rules.has_room(machine, free, tenant) {
@@ -189,7 +198,8 @@ impl<'a> Packing<'a> {
         }
     }
 
-    /// A machine for a task, among those from `start` on. Others may have to leave it.
+    /// Chooses a machine for the task in `exchange`, searching from the index `start`. The tasks
+    /// that must be displaced from that machine are stored in `exchange.best`.
     fn choose(&self, exchange: &mut Exchange, start: usize) -> Option<usize> {
         let board = &self.board;
         let task = exchange.task;
@@ -233,7 +243,7 @@ impl<'a> Packing<'a> {
         best
     }
 
-    /// Lists the tasks of a machine that are light enough to leave it.
+    /// Stores in `exchange` the tasks of a machine that are light enough to be displaced.
     fn list(&self, exchange: &mut Exchange, machine: usize) {
         exchange.tasks.clear();
         for task in self.board.on[machine].iter().copied() {
@@ -257,8 +267,8 @@ impl<'a> Packing<'a> {
         exchange.steps += 5 + 2 * self.board.on[machine].len() as u64;
     }
 
-    /// Adds tasks, starting at an index, to the chosen tasks of the given weight, until enough
-    /// resources are freed.
+    /// The recursive step of the search: extends the chosen set of tasks to displace, with
+    /// candidates from a given index on, until the set frees enough resources.
     fn extend(&self, search: &mut Exchange, machine: usize, now: (usize, f64), missing: &Amounts) {
         let more = ASIDE_MAX - search.chosen.len() as i64;
         for index in now.0..search.tasks.len() {
@@ -287,7 +297,8 @@ impl<'a> Packing<'a> {
         }
     }
 
-    /// Whether the task fits without those chosen. Sums do not show that for shares of GPUs.
+    /// Whether the task fits on the machine once the chosen tasks are removed. Comparing sums is
+    /// not enough, because a share of a GPU must fit on a single GPU.
     fn fits(&self, search: &Exchange, machine: usize) -> bool {
         let mut free = self.board.free[machine];
         for task in &search.chosen {

@@ -1,4 +1,5 @@
-//! Finds few moves that lead to a placement, in an order in which each of them can be made.
+//! Finds a short sequence of moves that leads to a given placement, such that each move is valid
+//! when it is made.
 
 use crate::compact::board::Board;
 use crate::place::Placement;
@@ -12,8 +13,8 @@ pub(super) fn reach(board: &mut Board<'_>, goal: &Board<'_>) {
     let (mut leaving, mut places) = differences(board, goal);
     let mut has_stopped = vec![false; board.at.len()];
     let stays = |machine: usize| !goal.on[machine].is_empty();
-    // A temporary stop on a machine that will be switched off takes no capacity that another task
-    // needs.
+    // As temporary stops, prefer machines that will be switched off, because no other task needs
+    // their capacity.
     let mut stops: Vec<usize> = (0..board.on.len()).collect();
     stops.sort_by_key(|machine| stays(*machine));
     // Tasks on machines that stay on move first, because they free capacity for the others.
@@ -42,7 +43,9 @@ pub(super) fn reach(board: &mut Board<'_>, goal: &Board<'_>) {
         }
         let stop = places.iter().find_map(|(kind, to)| {
             let holds_room = |task: &usize| leaving[board.kind_of[*task]].contains(task);
-            // If the target has capacity, a constraint must be what blocks the direct move.
+            // Choose tasks to send to a temporary stop. If the target has capacity, a constraint
+            // blocks the direct move, so a task of this kind takes the detour. Otherwise a task
+            // that must leave the target does, which frees capacity there.
             let tasks: Vec<usize> = match has_room(board, *kind, *to) {
                 true => leaving[*kind].clone(),
                 false => (board.on[to.place].iter().copied().filter(holds_room)).collect(),
@@ -65,8 +68,9 @@ fn has_room(board: &Board<'_>, kind: usize, at: Placement) -> bool {
         && gpus.all(|(gpu, free)| at.devices.0 >> gpu & 1 == 0 || *free >= shape.gpu_milli)
 }
 
-/// The tasks of each kind that must leave, and the places that tasks of a kind must take. Tasks of
-/// one kind can swap their places, so as many as possible stay, and those first that cost the most.
+/// Compares a board with the goal. Returns the tasks that must move, by kind, and the placements
+/// that remain to be filled, each with its kind. Tasks of one kind are interchangeable, so as many
+/// as possible stay in place, preferably those that cost the most to move.
 fn differences(board: &Board<'_>, goal: &Board<'_>) -> (Vec<Vec<usize>>, Vec<(usize, Placement)>) {
     let key = |task: usize, at: Placement| (at.place, board.kind_of[task], at.devices.0);
     let mut places: BTreeMap<_, Vec<(usize, Placement)>> = BTreeMap::new();

@@ -1,4 +1,5 @@
-//! Counts the machines that may fail after others were switched off.
+//! Counts the remaining machines whose loss the cluster would survive, after the drained machines
+//! were switched off.
 
 use crate::budget::Budget;
 use crate::cluster::Snapshot;
@@ -6,20 +7,21 @@ use crate::compact::board::Board;
 use crate::place::Crowd;
 use std::ops::RangeInclusive;
 
-/// How deep a chain of tasks may go that push each other aside.
+/// The maximum length of a chain in which one task displaces the next.
 const DEPTH: usize = 2;
 
-/// How often tasks are pushed aside in each order, times the machines to try and all machines; and
-/// the most for one machine.
+/// Limits how often tasks are displaced for each placement order. The first number is divided by
+/// (machines to check × all machines). The second number caps the result.
 const EFFORT: (usize, usize) = (187_500, 1500);
 
 /// Like [`EFFORT`], for the steps of the exhaustive search that places the tasks of one machine.
 const STEPS: (usize, usize) = (5_000_000, 4000);
 
-/// How many of the `doubtful` machines may fail, any one of them, while all tasks on the others
-/// stay: at least and at most. `after` is the cluster of the board.
+/// Counts the `doubtful` machines whose tasks fit elsewhere if that machine alone fails, without
+/// moving any other task. Returns a lower and an upper bound. `after` is the state of `board` as a
+/// snapshot.
 ///
-/// This limits its own work, because it also runs after the budget has ended.
+/// This limits its own work, because it also runs after the budget is exhausted.
 pub(super) fn spare(after: &Snapshot, board: &Board, doubtful: &[usize]) -> RangeInclusive<usize> {
     let mut crowd = Crowd::new(after, &[]);
     crowd.open.clone_from(&board.open);
@@ -35,7 +37,8 @@ pub(super) fn spare(after: &Snapshot, board: &Board, doubtful: &[usize]) -> Rang
             crowd.evict(*task);
             crowd.loose[*task] = true;
         }
-        // Most machines have a task that fits nowhere, which this finds at once.
+        // Try the exhaustive search first. It is usually fast, because most machines have a task
+        // that fits nowhere else.
         let found = crowd.fit(tasks, &mut (STEPS.0 / shares).clamp(2, STEPS.1));
         let pushed = || effort > 0 && crowd.settle_all(tasks, DEPTH, effort, &budget).is_empty();
         least += usize::from(found.unwrap_or_else(pushed));

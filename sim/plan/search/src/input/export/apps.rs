@@ -17,7 +17,7 @@ use tepui_workload::{Needs, reservation_key};
 /// An app or a pod in the planner's terms.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AppRules {
-    /// The application of its tasks.
+    /// The name of the application to which the planner assigns the app's tasks.
     pub application: Arc<str>,
     /// Its definition.
     pub app: Arc<App>,
@@ -30,7 +30,7 @@ pub struct AppRules {
 }
 
 impl AppRules {
-    /// For a cluster without an export, where only the definition is known.
+    /// Derives the rules from the app's definition alone, for clusters that provide no export.
     #[must_use]
     pub fn of_definition(app: App, application: Arc<str>) -> AppRules {
         let app = Arc::new(app);
@@ -43,7 +43,9 @@ impl AppRules {
         }
     }
 
-    /// Its constraints. A fixed port keeps instances apart too. `None` if one cannot be read.
+    /// The app's constraints in the planner's form. A fixed host port adds `hostname:UNIQUE`,
+    /// because two instances cannot bind it on one host. Returns `None` if a constraint cannot be
+    /// parsed.
     #[must_use]
     pub fn constraints(&self) -> Option<Vec<Constraint>> {
         let unique = Constraint::replicas();
@@ -61,13 +63,14 @@ impl AppRules {
         Some(all)
     }
 
-    /// Whether it needs certain ports of its host.
+    /// Whether the app needs specific port numbers on its host.
     #[must_use]
     pub fn has_fixed_ports(&self) -> bool {
         fixed_ports(&self.needs).next().is_some()
     }
 
-    /// One more instance, with new volumes. `usual_role` is used if its own is not known.
+    /// A task for one more instance of the app, including new volumes. `usual_role` is used if the
+    /// app's role is not known.
     #[must_use]
     pub fn instance(&self, usual_role: &str) -> Task {
         let needs = &self.needs;
@@ -87,7 +90,8 @@ impl AppRules {
     }
 }
 
-/// Adds the constraints of a scheduler's apps to `given`, and notes on those that are pinned.
+/// Adds the constraints of a scheduler's apps to `given`, and notes about the apps whose tasks are
+/// treated as unmovable.
 pub(super) fn read(
     export: &Export,
     framework: &Framework,
@@ -141,8 +145,9 @@ pub(super) fn read(
     Ok(all)
 }
 
-/// The name of each app's application: the same as from a master's pages, unless two apps would
-/// share it, and with it their constraints.
+/// Chooses the planner's application name for each app. It is the same name as when the cluster is
+/// read from `/state`, unless two apps would get the same name. These get distinct names, because
+/// they would otherwise share their constraints.
 fn names(
     framework: &Framework,
     apps: &[AppPlacement],
@@ -178,7 +183,7 @@ struct Obstacles<'e> {
     export: &'e Export,
     /// The fixed ports that several apps need, or that some agent does not have.
     scarce_ports: BTreeSet<u16>,
-    /// The roles with reservations that are not those of single instances.
+    /// The roles that have reservations other than the per-instance reservations of apps.
     reserved_roles: BTreeSet<&'e Role>,
 }
 

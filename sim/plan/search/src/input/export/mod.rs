@@ -42,8 +42,9 @@ struct Occupant {
     is_pinned: bool,
 }
 
-/// Converts an export. `labelled` is the same cluster as its pages show it, or is empty: its tasks
-/// have the applications and the costs that their labels name.
+/// Converts an export to the planner's input. `labelled` is the same cluster as read from `/state`,
+/// or is empty. It supplies the application names and move costs from task labels, which an export
+/// lacks.
 ///
 /// # Errors
 /// If the export is damaged, or an agent has more GPUs than the planner supports.
@@ -183,7 +184,9 @@ fn machine(export: &Export, id: &AgentId, agent: &Agent) -> Machine {
         .collect();
     if let Some(domain) = &info.domain {
         for (part, name) in [("region", &domain.region), ("zone", &domain.zone)] {
-            // A constraint on `@zone` finds `zone`, unless there is one with its exact name.
+            // Store the fault domain as the attributes `region` and `zone`; a constraint on `@zone`
+            // falls back to `zone`. If the agent already has such an attribute, use the name with
+            // `@`, which takes precedence.
             let mark = if attributes.contains_key(part) {
                 "@"
             } else {
@@ -235,7 +238,8 @@ fn pinned_rest(
         }
     }
     for (key, used) in idle {
-        // The constraints of an app with volumes count its reservations.
+        // Assign the placeholder task to the app that owns the reservation, because the app's
+        // constraints count idle reservations like instances.
         let id = PathId::of_volume(key);
         let app = id.and_then(|id| apps.values().find_map(|own| own.get(&id)));
         let application = app.map(|app| Arc::clone(&app.application));

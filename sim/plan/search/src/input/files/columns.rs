@@ -1,4 +1,5 @@
-//! Finds columns of lists by other names than the usual ones, and converts their units.
+//! Maps the column names in a user's CSV file to the standard column names, and converts their
+//! units.
 
 use super::grid::Grid;
 use crate::PlanError;
@@ -26,12 +27,12 @@ impl List {
     }
 }
 
-/// Maps a column of a file to a usual one, as in `cpu_milli=Cores*1000`.
-/// `tasks.memory_mib=RAM/1048576` applies only to one list.
+/// Maps a column of a file to a standard column, as in `cpu_milli=Cores*1000`. With a prefix, as in
+/// `tasks.memory_mib=RAM/1048576`, it applies to that list only.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ColumnName {
     list: Option<List>,
-    /// The usual name of the column.
+    /// The standard name of the column, such as `cpu_milli`.
     pub(super) usual: String,
     /// The name of the column in the file. Empty if the user says that the file has none.
     pub(super) theirs: String,
@@ -114,8 +115,9 @@ impl Mapping {
         });
     }
 
-    /// The first entry for a usual column that the file has, or that says that there is none, with
-    /// its index.
+    /// Finds the user's `--column` entry for the standard column `usual`, and returns it with its
+    /// index. An entry applies if the column that it names is in `header`, or if it says that the
+    /// file has no such column.
     pub(super) fn named(
         &self,
         usual: &str,
@@ -169,14 +171,16 @@ const APPLICATIONS: &str = "application service app app_name application_name de
 const COUNT: &str = "instances replicas quantity qty number number_of_instances number_of_tasks \
     how_many scale anzahl";
 
-/// A list of machines can have one line for each model.
+/// Names for a column with the number of machines, in lists that have one line per machine model
+/// instead of one per machine.
 const MACHINE_COUNT: &str = "quantity qty number_of_machines number_of_servers number_of_hosts \
     number_of_nodes node_count how_many anzahl";
 
 /// Columns of machines that are always read as attributes.
 const ATTRIBUTES: [&str; 5] = ["rack", "zone", "region", "datacenter", "row"];
 
-/// Normalizes a name, so that `RAM (GB)` and `ram_gb` are equal. `CPU %` is not `CPU`.
+/// Normalizes a column name, so that `RAM (GB)` and `ram_gb` are equal. `CPU %` stays different
+/// from `CPU`.
 pub(super) fn plain(name: &str) -> String {
     let letters = name
         .chars()
@@ -210,7 +214,7 @@ pub(super) fn shown(column: &str, factor: f64) -> String {
     }
 }
 
-/// Other common names of a usual column.
+/// Other common names for the standard column `usual`.
 fn others(usual: &str, list: List) -> Others {
     match usual {
         "sn" if list == List::Types => &[(TYPES, 1.0)],
@@ -232,8 +236,8 @@ fn others(usual: &str, list: List) -> Others {
     }
 }
 
-/// Finds the columns that have a common name of a usual one, the likeliest first. Returns the index
-/// of each, and the factor for its values.
+/// Finds the columns in `header` whose names are common alternatives for the standard column
+/// `usual`, the likeliest first. Returns the index of each, and the factor for its values.
 pub(super) fn guess(usual: &str, list: List, header: &csv::StringRecord) -> Vec<(usize, f64)> {
     let names: Vec<String> = header.iter().map(plain).collect();
     let mut found: Vec<(usize, f64)> = Vec::new();
@@ -262,7 +266,7 @@ pub fn is_list(text: &str) -> bool {
     Grid::score(text, &score) > 1
 }
 
-/// The meaning of a usual column, for error messages.
+/// The meaning of a standard column, for error messages.
 pub(super) fn meaning(usual: &str) -> &'static str {
     match usual {
         "sn" => "the machine's name",
@@ -284,7 +288,7 @@ pub(super) struct Largest<'a> {
     pub memory_mib: i64,
     /// The sums of cpus and memory in the whole list.
     pub sums: (i64, i64),
-    /// The factors by which the values of the two columns were multiplied.
+    /// The factors by which the values of the cpu column and the memory column were multiplied.
     pub factors: [f64; 2],
     pub columns: [&'a str; 2],
 }
@@ -330,7 +334,8 @@ impl Largest<'_> {
         let is_little = is_doubtful(self.sums.0, self.sums.1);
         if self.memory_mib > 0 && (is_little || !memory.contains(&self.memory_mib)) {
             let shown = format!("{} MiB of memory", self.memory_mib);
-            // Single tasks may request little memory, but not all of them.
+            // A single task may request very little memory, but if all tasks do, the unit is
+            // probably wrong.
             let usually = if is_little { 1_024..memory.end } else { memory };
             warnings.push(warning(1, shown, "memory_mib", (self.memory_mib, &usually)));
         }

@@ -7,19 +7,21 @@ use csv::StringRecord;
 use std::cmp::Reverse;
 use std::ops::Range;
 
-/// The header is one of this many first lines that are not blank.
+/// The header is searched for among this many non-blank lines at the start of the file.
 const HEAD_LINES: usize = 30;
 
 /// The longest line, and the part of a file in which the header is searched.
 const LINE_BYTES_MAX: usize = 1 << 20;
 
-/// How many of the required columns a line names.
+/// A function that scores a candidate header line by the number of required columns that it names.
 type Score<'a> = &'a dyn Fn(&[&str]) -> usize;
 
-/// What is between two cells. Where two give the same score, the greater one is used.
+/// The separator between cells. If two separators give the same header score, the one that sorts
+/// later is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Separator {
-    /// At least this many spaces: two if cells contain spaces, as kubectl's do, or else one.
+    /// A run of at least this many spaces. It is 2 if cells can contain single spaces, as in
+    /// kubectl's tables, and 1 otherwise.
     Spaces(usize),
     Sign(u8),
 }
@@ -31,7 +33,7 @@ pub struct Row {
     pub line: usize,
     /// The trimmed cells. There may be fewer cells than columns.
     pub cells: StringRecord,
-    /// The machine accepts no tasks, or the task has ended.
+    /// Whether the row's status says that the machine accepts no tasks, or that the task has ended.
     pub(super) is_out: bool,
 }
 
@@ -42,7 +44,7 @@ pub struct Grid {
     pub header: StringRecord,
     /// The line of the header.
     pub line: usize,
-    /// The rows below the header, without blank lines, rules and repeated headers.
+    /// The rows below the header, without blank lines, horizontal rules and repeated headers.
     pub rows: Vec<Row>,
     pub(super) separator: Separator,
 }
@@ -74,7 +76,8 @@ impl Grid {
             let cells = &row.cells;
             let line = row.line;
             if line < head.line {
-                // Sorting a sheet can move its header down.
+                // Lines above the header are normally titles, and are skipped. Reject one that
+                // looks like data: sorting a spreadsheet can move the header below some rows.
                 let is_full = cells.len() == header.len() && !cells.iter().any(str::is_empty);
                 let numbers = cells.iter().filter(|cell| cell.parse::<f64>().is_ok());
                 if is_full && numbers.count() > 1 {
@@ -124,7 +127,8 @@ fn header(text: &str, score: Score<'_>) -> Option<(usize, Separator, Row)> {
         let is_sign = matches!(separator, Separator::Sign(_));
         for row in split(&text[..end?], separator, None).take(HEAD_LINES) {
             let names: Vec<&str> = row.cells.iter().collect();
-            // `Server name, CPU count` is not four columns.
+            // Do not split on spaces if the line contains a separator character: `Server name, CPU
+            // count` has two columns, not four.
             if !is_sign
                 && names
                     .iter()
@@ -132,7 +136,9 @@ fn header(text: &str, score: Score<'_>) -> Option<(usize, Separator, Row)> {
             {
                 continue;
             }
-            // A title may be a known name. Without known names, any table has several columns.
+            // Require at least two columns, because a title line may happen to be a known column
+            // name. If no line has known names, a line with several columns is still the best
+            // guess.
             let width = names.iter().filter(|name| !name.is_empty()).count();
             let score = if width > 1 { score(&names) } else { 0 };
             let kind = separator.min(Separator::Sign(0));
@@ -153,7 +159,8 @@ fn header(text: &str, score: Score<'_>) -> Option<(usize, Separator, Row)> {
     best.map(|((score, .., separator), row)| (score, separator, row))
 }
 
-/// The rows of a file, without blank lines and rules. `names` is the line of the header, if known.
+/// Splits a file into rows, skipping blank lines and horizontal rules. `names` is the text of the
+/// header line, if it is known.
 fn split<'a>(
     text: &'a str,
     separator: Separator,
@@ -191,7 +198,7 @@ fn split<'a>(
     })
 }
 
-/// The vertical lines of boxes.
+/// The box-drawing characters that separate the columns of a table with borders.
 const BARS: [char; 3] = ['│', '┃', '║'];
 
 /// The line on which a record begins. The position from the `csv` crate is before the empty lines
@@ -228,14 +235,16 @@ fn aligned(line: &str, gap: usize, columns: &[Range<usize>]) -> StringRecord {
         let end = found.partition_point(|(span, _)| span.start < name.end);
         first..end
     };
-    // An empty cell and a cell with a space also give as many pieces as there are columns.
+    // Having as many pieces as columns does not prove that they match: one cell may be empty while
+    // another is split at a space. Detect that from the positions below the column names.
     let is_empty = |pieces: Range<usize>| pieces.is_empty() && pieces.end < found.len();
     let is_shifted =
         columns.iter().map(below).any(is_empty) && columns.iter().any(|name| below(name).len() > 1);
     if found.len() == columns.len() && !is_shifted || found.len() < 2 || columns.is_empty() {
         return texts(gap).collect();
     }
-    // Cells are empty or contain spaces, so each piece belongs to the name that it is nearest to.
+    // Some cells are empty or contain spaces, so assign each piece to the column whose name is
+    // nearest to it.
     let mut cells = vec![String::new(); columns.len()];
     for (span, text) in &found {
         let after = columns.partition_point(|name| name.end <= span.start);
@@ -245,12 +254,15 @@ fn aligned(line: &str, gap: usize, columns: &[Range<usize>]) -> StringRecord {
                 name.start.saturating_sub(span.end) < span.start - columns[after - 1].end
             });
         let column = after - usize::from(!is_nearer && !is_over(after));
-        // Only a sentence in the last column may continue with a number.
+        // A number after other text in the same cell suggests a misaligned line, except in the last
+        // column, which may hold a sentence.
         let is_sentence =
             column + 1 == columns.len() && cells[column].contains(char::is_alphabetic);
         let is_second = !cells[column].is_empty() && text.starts_with(char::is_numeric);
         if is_over(after + 1) || is_second && !is_sentence {
-            // A long cell may have pushed the others aside.
+            // The positions are unreliable, perhaps because a long cell pushed the others aside.
+            // Fall back to splitting at every space. If the count is still wrong, return too many
+            // cells, so that the caller rejects the line.
             let words: StringRecord = texts(1).collect();
             let too_many = || vec!["?"; columns.len() + 1].into();
             return if words.len() == columns.len() {

@@ -33,7 +33,8 @@ const MACHINE_COLUMNS: [(&str, Kept); 11] = [
     ("price", Kept::Optional),
 ];
 
-/// The columns of machines, plus one: the count for existing machines, or the maximum for a type.
+/// The columns of a machine list, plus one more: `count` for existing machines, or `max` for types
+/// that can be bought.
 const NODE_COLUMNS: [(&str, Kept); 12] = machine_columns_and("count");
 const TYPE_COLUMNS: [(&str, Kept); 12] = machine_columns_and("max");
 
@@ -185,7 +186,7 @@ pub fn read_texts(
     Ok(given)
 }
 
-/// Refuses a mapping of a column that no list has.
+/// Rejects a `--column` mapping that names a column which none of the lists has.
 fn check_used(mapping: &Mapping, tables: &[Table]) -> Result<(), PlanError> {
     for (index, column) in mapping.columns.iter().enumerate() {
         if !column.theirs.is_empty() && !tables.iter().any(|table| table.used.contains(&index)) {
@@ -349,7 +350,8 @@ impl Table {
         Ok(machines)
     }
 
-    /// How many machines or tasks each row stands for. Their sum is checked before any is made.
+    /// How many machines or tasks each row stands for. The sum is checked against the limit before
+    /// any machine or task is created.
     fn counts(&self, column: usize, what: &str) -> Result<Vec<usize>, PlanError> {
         let count = |row: &Row| match (self.count_column, self.text(row, column)) {
             (None, _) => Ok(1),

@@ -4,7 +4,8 @@ use super::grid::Separator::{self, Sign};
 use std::borrow::Cow;
 
 /// Converts a number to the form with a decimal point and without thousands separators. A string
-/// that is not a number remains unchanged. `columns` separates the columns of the list.
+/// that is not a number remains unchanged. `columns` is the list's cell separator, which helps to
+/// tell the number format.
 ///
 /// # Errors
 /// If the number is ambiguous: `1.024` can be 1024 or a little more than 1.
@@ -37,9 +38,10 @@ pub(super) fn plain(text: &str, columns: Separator) -> Result<Cow<'_, str>, Stri
     }
 }
 
-/// Converts a number that contains only commas or only points. If it is ambiguous and `thousands`
-/// is set, they separate thousands: lists whose columns are separated by commas write decimals with
-/// a point.
+/// Converts a number whose only separator is `sign`, a comma or a point. A number such as `1,024`
+/// is ambiguous: if `thousands` is set, the sign is read as a thousands separator, and otherwise
+/// this fails. Callers set it for commas in comma-separated lists, which write decimals with a
+/// point.
 fn one_sign(text: Cow<'_, str>, sign: char, thousands: bool) -> Result<Cow<'_, str>, String> {
     let mut groups = text.split(sign);
     let first = groups.next().unwrap_or_default();

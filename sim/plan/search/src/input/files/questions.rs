@@ -8,7 +8,7 @@ use crate::PlanError;
 use crate::input::size::is_doubtful;
 use csv::StringRecord;
 
-/// The usual columns whose values are amounts.
+/// The standard columns whose values are amounts.
 const AMOUNTS: [&str; 6] = [
     "cpu_milli",
     "memory_mib",
@@ -18,10 +18,12 @@ const AMOUNTS: [&str; 6] = [
     "count",
 ];
 
-/// Two columns agree if they differ by at most this part, as GB and GiB do.
+/// Two columns count as having the same values if they differ by at most this fraction. That covers
+/// the difference between GB and GiB.
 const TOLERANCE: f64 = 0.08;
 
-/// Names that inventories use for sockets, and other lists for cores.
+/// Ambiguous column names: hardware inventories use them for the number of sockets, and other lists
+/// for the number of cores.
 const CPUS_OR_SOCKETS: [&str; 4] = ["cpu", "cpus", "cpucount", "numcpus"];
 const SOCKETS: [&str; 6] = [
     "sockets",
@@ -40,10 +42,12 @@ const CORES_PER_SOCKET: [&str; 5] = [
 ];
 const SOCKETS_MAX: f64 = 8.0;
 
-/// No machine has as much memory for each core, but many have it for each socket.
+/// With this much memory per "cpu", the column probably counts sockets. Machines do not have this
+/// much per core, but many have it per socket.
 const MIB_PER_SOCKET: f64 = 48.0 * 1024.0;
 
-/// With more memory for each cpu, the column counts KiB or bytes.
+/// If a list has more memory per cpu than this, its memory column is probably in KiB or bytes, not
+/// MiB.
 const MIB_PER_CPU_MAX: i64 = 256 * 1024;
 
 /// Parts of the names of columns that may say how many machines or tasks a line stands for.
@@ -51,7 +55,8 @@ const HOW_MANY: &str = "qty quantity count replica instances number desired copi
                         servers nodes hosts machines tasks stück stueck menge \
     quantit cantidad pcs pieces aantal antal 数量 台数 количество";
 
-/// Parts of the names of columns that count or number something else.
+/// Parts of column names which show that the column is not the number of machines or tasks, but
+/// counts or numbers something else.
 const SOMETHING_ELSE: &str = "cpu core gpu disk drive nic socket restart vm thread port dimm mem \
                               ram account serial asset rack slot retr fail error order phone part";
 
@@ -104,7 +109,8 @@ impl Table {
         PlanError::Mismatch(format!("{}: {question}{advice}", self.path))
     }
 
-    /// Chooses the column for a usual one that the file has under other names. It may add a column.
+    /// Chooses the file's column for the standard column `usual`, if the file has it only under
+    /// other names. This may append a computed column to the table.
     pub(super) fn choose(
         &mut self,
         usual: &str,
@@ -114,7 +120,8 @@ impl Table {
         if !AMOUNTS.contains(&usual) {
             return Ok(named.first().copied());
         }
-        // `CPU` may be the processor's model.
+        // Consider only columns that contain numbers: a column named `CPU` may hold the processor's
+        // model instead.
         let has_numbers =
             |one: &Choice| (self.rows.iter()).any(|row| self.value(row, *one, usual).is_some());
         let found: Vec<Choice> = named.iter().copied().filter(has_numbers).collect();
@@ -124,7 +131,8 @@ impl Table {
             return Ok(Some(cores));
         }
         let Some((first, others)) = found.split_first() else {
-            // The error comes when the first cell is read.
+            // No candidate contains numbers. Return the first one anyway, so that reading its first
+            // cell gives a specific error.
             return Ok(named.first().copied());
         };
         let agrees = |other: &Choice| {
@@ -149,7 +157,8 @@ impl Table {
         Err(self.ask(&question, &Vec::from_iter(found.iter().map(answer))))
     }
 
-    /// The column of all cores, if the list has the cores of one socket.
+    /// Handles lists that give sockets and cores per socket. Returns the column with each machine's
+    /// total number of cores.
     fn cores_of_sockets(
         &mut self,
         found: &[Choice],
@@ -165,7 +174,8 @@ impl Table {
             .copied()
             .collect();
         if each.is_some() && totals.len() > 1 {
-            // Beside the hardware, this is what the host's virtual machines have.
+            // In a list that also describes the hardware, `vcpus` is the sum over the host's
+            // virtual machines, and not the host's capacity.
             totals.retain(|(place, _)| plain(&header[*place]) != "vcpus");
         }
         let (sockets, each) = match (sockets, each, &*totals) {
@@ -175,7 +185,8 @@ impl Table {
                 return Ok(is_settled.then_some(*total));
             }
             (Some(sockets), Some(each), []) => (sockets, each),
-            // Beside a column of sockets, Slurm and others mean the cores of one socket by `Cores`.
+            // If there is also a column of sockets, `Cores` means cores per socket in Slurm and
+            // other tools.
             (Some(sockets), None, [(cores, _)])
                 if named.is_some()
                     && ["cores", "cpucores"].contains(&&*plain(&header[*cores]))
@@ -217,7 +228,8 @@ impl Table {
         )
     }
 
-    /// Asks whether a column says how many machines or tasks each line stands for.
+    /// Returns an error that asks the user whether a column is the number of machines or tasks per
+    /// line, if that is unclear.
     pub(super) fn ask_count(
         &self,
         header: &StringRecord,
@@ -232,7 +244,8 @@ impl Table {
             self.rows.len() > 2 && numbers.all(|(number, line)| number == f64::from(line))
         };
         let is_doubtful = |(place, name): &(usize, &str)| match self.count_column {
-            // A column of IDs is ascending, even if lines were deleted.
+            // A count column named `number` may really hold IDs. Ask if its values are ascending,
+            // as IDs are even after lines were deleted.
             Some(count) => {
                 let goes_up = || self.numbers(count).is_sorted_by(|one, next| one < next);
                 count == *place && plain(name) == "number" && self.rows.len() > 1 && goes_up()
@@ -280,8 +293,9 @@ impl Table {
         is_doubtful(cpu_milli, memory_mib) && !self.has_units()
     }
 
-    /// Asks for the unit of a column whose name has none, if the amounts are those of no real
-    /// cluster. Little memory is accepted if `all_little`: then both lists count in the same unit.
+    /// Returns an error that asks the user for the unit of a column, if its name has no unit and
+    /// its amounts are implausible. Very little memory is accepted if `all_little` is set, because
+    /// the lists of machines and tasks then evidently use the same unit.
     pub(super) fn ask_units(&self, mapping: &Mapping, all_little: bool) -> Result<(), PlanError> {
         let is_guessed = |usual: &str| {
             self.used

@@ -75,9 +75,9 @@ pub(super) fn placed(
     Ok(running)
 }
 
-/// For an error message: the first resource of which the last of `tasks` requests more than the
-/// tasks before it leave on its machine. Empty if there is enough of each resource, because then
-/// reservations are in the way.
+/// Describes, for an error message, why the last of `tasks` does not fit on its machine: the first
+/// resource of which the earlier tasks leave too little. Empty if there is enough of every
+/// resource, which means that reservations are the cause.
 fn shortage(machines: &[Machine], tasks: &[(&Task, usize)]) -> String {
     let Some(((task, machine), before)) = tasks.split_last() else {
         return String::new();

@@ -6,11 +6,13 @@ use crate::PlanError;
 use csv::StringRecord;
 use std::collections::BTreeSet;
 
-// All words are in the form that `word` gives them. A column's name only has to end with one.
+// All words in these lists are normalized as by the function `word`. A column matches if its name
+// ends with one of them.
 const STATUS_COLUMNS: &str = "status state phase condition lifecycle availability zustand estado \
     statut stato";
 
-/// Columns of machines in which "yes" means that it accepts no tasks, and those in which "no" does.
+/// The names of yes/no columns in machine lists. In the first list, "yes" means that the machine
+/// accepts no tasks; in the second, "no" means that.
 const OUT_IF_YES: &str = "cordoned unschedulable drain drained draining disabled deactivated \
     decommissioned retired offline closed down tainted inactive";
 const OUT_IF_NO: &str = "active enabled schedulable online ready inservice eligible eligibility";
@@ -34,18 +36,21 @@ const ENDED: &str = "completed complete cd succeeded success successful finished
     cancelled canceled ca killed terminated timeout to evicted dead stopped exited ended lost gone \
     dropped outofmemory nodefail bootfail deadline preempted deleted aborted poweredoff";
 
-/// Words that mark a column as a status, whatever its name is.
+/// If a column's cells contain one of these words, it is treated as a status column, whatever its
+/// name is.
 const TELLING: &str =
     "retired decommissioned cordoned notready drained completed succeeded finished";
 
 /// A question lists at most this many words.
 const SHOWN_MAX: usize = 12;
 
-/// What a cell says about its line. The greatest of a line's cells counts.
+/// What a status cell says about its row. If a row has several status cells, the variant that sorts
+/// last wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Standing {
     In,
-    /// The word is unknown, or it is about maintenance, which may be over when the plan counts.
+    /// The word is unknown, or it indicates maintenance, which may be over by the time that the
+    /// plan is carried out.
     Unclear,
     Out,
 }
@@ -54,7 +59,8 @@ fn among(word: &str, words: &str) -> bool {
     words.split(' ').any(|known| known == word)
 }
 
-/// A cell without case and separators. Other signs stay, because a tick or Slurm's `*` has meaning.
+/// Normalizes a cell by lowercasing it and removing separators. Other symbols are kept, because a
+/// tick mark or Slurm's `*` has a meaning.
 fn word(cell: &str) -> String {
     let signs = cell
         .chars()
@@ -111,7 +117,8 @@ fn of_active(cell: &str) -> Standing {
 
 fn reader(list: List, name: &str) -> Option<Reader> {
     let ends = |words: &str| words.split(' ').any(|word| name.ends_with(word));
-    // `spec.unschedulable` is `unschedulable`, but `shutdown` is not `down`.
+    // Match only whole parts of the name: `spec.unschedulable` matches `unschedulable`, but
+    // `shutdown` does not match `down`.
     let is = |words: &str| {
         among(
             name.trim_start_matches("spec").trim_start_matches("is"),
@@ -134,7 +141,7 @@ fn reader(list: List, name: &str) -> Option<Reader> {
 }
 
 impl Table {
-    /// The different cells of a column.
+    /// The distinct values in a column.
     fn cells(&self, place: usize) -> BTreeSet<&str> {
         self.rows
             .iter()
@@ -142,7 +149,8 @@ impl Table {
             .collect()
     }
 
-    /// The columns that say whether a line counts, each with its reader.
+    /// The status columns, which say whether a row is in use, each with the function that
+    /// interprets its cells.
     fn readers(&self, header: &StringRecord, named: Option<&str>) -> Vec<(usize, Reader)> {
         let column = |(place, name): (usize, &str)| {
             if named == Some(name) {
@@ -160,7 +168,8 @@ impl Table {
             let is_telling = cells.iter().any(|cell| among(&word(cell), TELLING));
             let by_cells = reader(self.list, "status").filter(|_| is_telling);
             let read = reader(self.list, &plain(name)).or(by_cells)?;
-            // A word that appears in every line does not distinguish any of them.
+            // Ignore a column that has the same unknown word in every row, because it does not
+            // distinguish any rows.
             let is_uniform = self.rows.len() > 1 && cells.len() == 1;
             let is_mute = is_uniform && cells.iter().all(|cell| read(cell) == Standing::Unclear);
             (!is_mute).then_some(read)
@@ -183,7 +192,8 @@ impl Table {
         let named = mapping.named("status", self.list, header);
         self.used.extend(named.map(|(index, _)| index));
         let named = named.map(|(_, column)| column.theirs.as_str());
-        // In a trace, all tasks that ever ran are the workload.
+        // A list with `deletion_time` is a historical trace. Its workload is all tasks that ever
+        // ran, so their status is ignored.
         let is_trace = header.iter().any(|name| name == "deletion_time");
         if named == Some("") || named.is_none() && is_trace {
             return Ok(());
@@ -192,7 +202,8 @@ impl Table {
         for (place, read) in self.readers(header, named) {
             let mut unclear = self.cells(place);
             unclear.retain(|cell| read(cell) == Standing::Unclear);
-            // A user who lists one word of a column is assumed to have checked the others.
+            // Do not ask about unknown words if the user named the status column, or listed one of
+            // these words with `--out-of-use`. The user is then assumed to have checked the others.
             let is_answered = named.is_some() || unclear.iter().any(|cell| is_listed(cell));
             if !unclear.is_empty() && !is_answered {
                 return Err(self.ask_status(&header[place], &unclear));
@@ -232,7 +243,7 @@ impl Table {
         self.ask(&question, &[("if none does", format!("status={name}"))])
     }
 
-    /// A note for the user on the marked rows.
+    /// A note for the user about the rows that were marked as out of use.
     pub(super) fn marked(&self) -> Option<String> {
         let mut out = self.rows.iter().filter(|row| row.is_out);
         let first = out.next()?;

@@ -35,7 +35,7 @@ pub(super) struct Table {
     named: Vec<usize>,
     /// For a note to the user: columns whose meaning was guessed from their names.
     pub(super) guessed: Vec<String>,
-    /// Ignored columns, with their indices in the file, if the user should be told about them.
+    /// The ignored columns that the user should be told about, with their indices in the file.
     pub(super) passed_over: Vec<(String, usize)>,
     pub(super) names: Vec<String>,
     /// The index of the column with the number of machines or tasks that each row stands for.
@@ -106,7 +106,8 @@ impl Table {
         table.passed_over = table.unread(&header);
         table.check_cells(&header)?;
         if table.has_decimal_commas() {
-            // With decimal commas, `1.024` may mean 1024, as in lists with semicolons.
+            // Treat the list like one with semicolons from here on. Since it uses decimal commas,
+            // `1.024` may mean 1024.
             table.separator = Separator::Sign(b';');
         }
         Ok(table)
@@ -136,7 +137,8 @@ impl Table {
             }
         }
         for (column, name) in self.names.iter().enumerate() {
-            // A bare number needs the unit in the column's name, and prices are not converted.
+            // Check the units. An amount without a unit in the cell needs one in the column's name,
+            // and prices in different units are not converted.
             let is_price = self.usual[column] == "price";
             let is_amount = ["cpu_milli", "memory_mib", "disk_mib"].contains(&self.usual[column]);
             let has_unit = self.factors[column] != 1.0
@@ -435,8 +437,9 @@ impl Table {
     }
 }
 
-/// Splits a cell into its number, and the factor from its unit to that of the usual column. A cell
-/// without a unit that the column can have remains whole, and gets the column's `factor`.
+/// Splits a cell such as `2 GiB` into its number and the factor that converts its unit to that of
+/// the standard column `usual`. If the cell has no unit that suits the column, it is returned
+/// unchanged, with the column's `factor`.
 pub(super) fn with_unit<'a>(cell: &'a str, usual: &str, factor: f64) -> (&'a str, f64) {
     let split = cell
         .ends_with(char::is_alphabetic)
@@ -445,7 +448,8 @@ pub(super) fn with_unit<'a>(cell: &'a str, usual: &str, factor: f64) -> (&'a str
         return (cell, factor);
     };
     let own = match usual {
-        // `2 CPUs` are sockets if the user gave a factor for their cores.
+        // If the user gave a larger factor for this column, `2 CPUs` means two sockets, and the
+        // user's factor converts them to cores.
         "cpu_milli" => milli_in(unit).map(|own| if own > 1.0 { own.max(factor) } else { own }),
         "memory_mib" | "disk_mib" => mib_in(unit),
         "gpu" | "num_gpu" => (unit.to_lowercase().trim_end_matches('s') == "gpu").then_some(1.0),

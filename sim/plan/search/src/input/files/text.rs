@@ -15,7 +15,8 @@ pub const PAGE_BYTES_MAX: u64 = 4 << 30;
 /// The most lines of a list, and the most machines or tasks of an input.
 pub const ITEMS_MAX: usize = 10_000_000;
 
-/// About how much memory one line, machine or task takes until the answer is there.
+/// The approximate memory that the planner needs for each line, machine or task while it computes
+/// an answer.
 const ITEM_BYTES: usize = 700;
 
 /// The text of a list.
@@ -23,7 +24,7 @@ const ITEM_BYTES: usize = 700;
 pub struct ListText<'a> {
     /// The name of its file, for messages.
     pub name: &'a str,
-    /// As [`decode`] returns it.
+    /// The decoded text, as returned by [`decode`].
     pub text: &'a str,
 }
 
@@ -54,7 +55,7 @@ pub fn read_bytes(path: &Path, most: u64) -> Result<Vec<u8>, PlanError> {
     if length <= most {
         let reserved = bytes.try_reserve_exact(length as usize);
         reserved.map_err(|error| failed(error.into()))?;
-        // A pipe has no length, so the limit is checked again.
+        // The size of a pipe is not known in advance, so enforce the limit while reading too.
         file.take(most + 1)
             .read_to_end(&mut bytes)
             .map_err(failed)?;
@@ -91,7 +92,8 @@ pub fn decode(name: &str, mut bytes: Vec<u8>) -> Result<String, PlanError> {
     let text = match &bytes[..] {
         [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
-        // UTF-16 without a mark is valid UTF-8.
+        // A zero in the first two bytes suggests UTF-16 without a byte order mark. Reject it here,
+        // because it would pass as valid UTF-8.
         [0, ..] | [_, 0, ..] => None,
         _ => {
             bytes.drain(
@@ -114,10 +116,11 @@ pub fn decode(name: &str, mut bytes: Vec<u8>) -> Result<String, PlanError> {
     })
 }
 
-/// Checks that `count` lines, machines or tasks can be planned with. `what` names them.
+/// Checks that the planner can handle `count` items. `what` names them for the error: lines,
+/// machines or tasks.
 ///
 /// # Errors
-/// If they are over the limit, or this process may not have the memory for them.
+/// If `count` is over the limit, or this process cannot allocate the memory for so many items.
 pub fn check_count(count: usize, what: &str) -> Result<(), InvalidValue> {
     if count > ITEMS_MAX {
         return Err(InvalidValue::TooManyItems {
@@ -126,7 +129,8 @@ pub fn check_count(count: usize, what: &str) -> Result<(), InvalidValue> {
             max: ITEMS_MAX,
         });
     }
-    // An allocation that fails later would abort the process. This memory is never touched.
+    // Probe with a fallible allocation now, because a later allocation failure would abort the
+    // process. The probed memory is never written, so this is cheap.
     let mut probe: Vec<u8> = Vec::new();
     let reserved = probe.try_reserve_exact(count * ITEM_BYTES);
     std::hint::black_box(&probe);

@@ -17,7 +17,8 @@ const SUMS: [&str; 8] = [
     "gesamtergebnis",
 ];
 
-/// Whether a name says that its line has totals. `Rack 1 total` does too, unless it names a task.
+/// Whether a row's name marks it as a row of totals. In a list of machines, any word may do so, as
+/// in `Rack 1 total`. In other lists, the whole name must be a word such as `Total`.
 pub(super) fn is_total(name: &str, list: List) -> bool {
     let is_sum = |word: &str| {
         let word = word.trim_matches([':', '*']);
@@ -36,7 +37,7 @@ fn filled(row: &Row) -> impl Iterator<Item = &str> {
     row.cells.iter().filter(|cell| !cell.is_empty())
 }
 
-/// A cell of a row of units without its brackets; empty if it names no unit.
+/// The unit in a cell of the units row, without brackets; empty if the cell names no unit.
 fn unit(cell: &str) -> &str {
     let unit = cell.trim_matches(['(', ')', '[', ']', ' ']);
     let is_blank = ["-", "#", "count", "number"].contains(&&*unit.to_lowercase());
@@ -44,7 +45,8 @@ fn unit(cell: &str) -> &str {
 }
 
 impl Table {
-    /// Removes the row below the header if it has units. Any machine or task has a digit.
+    /// Removes and returns the first row if it lists the units of the columns. Such a row has a
+    /// known unit and no digits, whereas every row of a machine or task has digits.
     pub(super) fn take_units(&mut self) -> Option<Row> {
         let first = self.rows.first()?;
         let is_known = |unit| mib_in(unit).or(milli_in(unit)).is_some();
@@ -53,7 +55,8 @@ impl Table {
         has_units.then(|| self.rows.remove(0))
     }
 
-    /// Gives the bare amounts of cpus, memory and disk the unit below their column's name.
+    /// Applies the units from the units row to the amounts of cpus, memory and disk that have no
+    /// unit of their own.
     pub(super) fn apply_units(&mut self, units: &Row) -> Result<(), PlanError> {
         for column in 0..self.usual.len() {
             let name = &self.names[column];
@@ -85,9 +88,11 @@ impl Table {
         Ok(())
     }
 
-    /// Removes remarks, and lines called totals that have the sum of a column or no numbers.
+    /// Removes remarks and rows of totals. A row counts as totals if it is named like one, and
+    /// either has the sum of a column or has no numbers.
     pub(super) fn skip_totals(&mut self) {
-        // Further up, a single cell is a line that lacks its amounts, or a heading with a meaning.
+        // A row with a single sentence is a remark only at the end of the list. Further up, it may
+        // be a row that lacks its amounts, or a heading that matters.
         let is_remark = |row: &Row| {
             let is_sentence = |cell: &str| cell.contains(' ');
             filled(row).count() == 1 && filled(row).all(is_sentence)
@@ -109,7 +114,8 @@ impl Table {
             if end.is_some_and(|end| index > end) || is_comment && filled(row).count() == 1 {
                 skipped.push(index);
             } else if is_called(row) {
-                // A subtotal has the sums since the one before, and a grand total those of all.
+                // A subtotal sums the rows since the previous total, and a grand total sums all
+                // rows.
                 if self.has_sum(row, &part) || self.has_sum(row, &all) {
                     skipped.push(index);
                     part.clear();
@@ -144,7 +150,8 @@ impl Table {
 
     fn has_sum(&self, row: &Row, sums: &[f64]) -> bool {
         let is_sum = |(number, sum): &(f64, &f64)| *number > 0.0 && (number - *sum).abs() < 0.01;
-        // A task may be called `order total`, and have one amount in common with those above.
+        // Require two matching sums for lists other than machines. A real task may be called `order
+        // total`, and one of its amounts may equal a sum by chance.
         let needed = if self.list == List::Nodes { 1 } else { 2 };
         self.bare_numbers(row).all(|number| number == 0.0)
             || self.bare_numbers(row).zip(sums).filter(is_sum).count() >= needed

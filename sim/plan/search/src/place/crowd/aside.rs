@@ -7,7 +7,8 @@ use crate::place::{Placement, Placer};
 use std::cmp::Reverse;
 use tepui_core::placement::{Amounts, Free, Shape};
 
-/// The most tasks that look for a place in [`place_all`]. With more, it rarely succeeds.
+/// [`place_all`] gives up immediately if more tasks than this are unplaced, because it then rarely
+/// succeeds.
 const WITHOUT_MAX: usize = 60;
 
 /// How often tasks may be displaced in total, as a multiple of the stall limit.
@@ -16,25 +17,26 @@ const TURNS_MAX: usize = 7;
 /// The most tasks that one task pushes aside in [`place_all`].
 const ASIDE_MAX: usize = 6;
 
-/// How many sets of two or more tasks are extended on each machine.
+/// How many sets of two or more tasks to displace are extended by further tasks, per machine.
 const EXTENDED_MAX: usize = 32;
 
-/// How many times its size a running task counts, compared with one that has yet to start.
+/// The factor by which displacing a running task costs more than displacing a task that has yet to
+/// start.
 const MOVE_COST: i64 = 4;
 
-/// A task that may be placed elsewhere.
+/// A task that the search may place or rearrange.
 #[derive(Clone, Debug)]
 pub struct Piece {
     /// Its shape, as an index into those of the placer.
     pub shape: usize,
-    /// Where it is placed.
+    /// The task's placement in the search so far; `None` if it is unplaced.
     pub at: Option<Placement>,
-    /// Where it runs now. `None` for a task that has yet to start.
+    /// Where the task runs in the real cluster; `None` if it has yet to start.
     pub home: Option<Placement>,
 }
 
 impl Piece {
-    /// Whether it runs, and would have to be moved.
+    /// Whether the task already runs, and the search has placed it elsewhere.
     #[must_use]
     pub fn is_moved(&self) -> bool {
         self.home.is_some() && self.at != self.home
@@ -59,7 +61,8 @@ pub fn place_all(
         return without.is_empty();
     }
     let rules = (placer.rules.clone(), placer.tenants.clone());
-    // What other tasks use does not count: it cannot become free.
+    // Measure sizes against the resources that the search can distribute: what is free, plus what
+    // the pieces request. Other tasks never move, so their resources are left out.
     let asked = |piece: &Piece| Amounts::of_shape(placer.shape(piece.shape));
     let total = total(
         free.iter()
@@ -89,9 +92,10 @@ pub fn place_all(
 struct Ways<'a> {
     crowd: &'a Crowd,
     shape: &'a Shape,
-    /// The most sets to find, and the most tasks in each.
+    /// The maximum number of sets to find, and the maximum number of tasks in a set.
     most: (usize, usize),
-    /// Sorted: the cost and how disturbed the machine is, the machine, and the tasks.
+    /// The sets found so far, the best first. Each has its rank (the cost, and how often tasks were
+    /// already displaced from the machine), the machine, and the tasks to displace.
     found: Vec<((i64, u32), usize, Vec<usize>)>,
     aside: Vec<usize>,
     extended: usize,
@@ -99,9 +103,10 @@ struct Ways<'a> {
 }
 
 impl Crowd {
-    /// Places waiting tasks, the largest first. Those that they push aside wait then. A kind that
-    /// had no place before is pushed less readily (Nagata and Bräysy, "A powerful route
-    /// minimization heuristic for the vehicle routing problem with time windows", 2009).
+    /// Places the waiting tasks, the largest first. Tasks that they displace are added to the
+    /// waiting tasks. Each time that a kind of task needs to be placed, it becomes more expensive
+    /// to displace (Nagata and Bräysy, "A powerful route minimization heuristic for the vehicle
+    /// routing problem with time windows", 2009).
     fn take_turns(&mut self, mut waiting: Vec<usize>, stall_limit: usize, budget: &Budget) -> bool {
         let mut fewest = waiting.len();
         let mut best = 0;
@@ -117,7 +122,8 @@ impl Crowd {
             }
             let task = waiting.remove(0);
             self.kinds[self.kind_of[task]].weight += 1;
-            // The cheapest way fails only if a limit or a reservation keeps the task away.
+            // First try only the cheapest set of tasks to displace. That fails only if a limit or a
+            // reservation forbids the task there; in that case, try many more.
             let mut tries = [1, 256].into_iter();
             let Some(aside) = tries.find_map(|most| self.push_in(task, most, budget)) else {
                 break;
@@ -128,7 +134,8 @@ impl Crowd {
         fewest == 0
     }
 
-    /// Places a task by the first of `most` ways that works. Returns the tasks that wait instead.
+    /// Places a task by displacing others. Tries the `most` cheapest sets of tasks to displace, and
+    /// uses the first that works. Returns the displaced tasks.
     fn push_in(&mut self, task: usize, most: usize, budget: &Budget) -> Option<Vec<usize>> {
         let before = self.steps.len();
         for (machine, aside) in self.ways(task, (most, ASIDE_MAX), budget) {
@@ -146,8 +153,9 @@ impl Crowd {
         self.home[task].is_some() && self.home[task] == self.at[task]
     }
 
-    /// Machines on which a task would fit if others left, and these others, the cheapest first.
-    /// `most` is as in [`Ways::most`]. There are none after the budget has ended.
+    /// Finds the cheapest sets of tasks whose removal would make `task` fit, each with its machine,
+    /// the cheapest first. `most` is as in [`Ways::most`]. The result is empty once the budget is
+    /// exhausted.
     pub(super) fn ways(
         &self,
         task: usize,
@@ -175,7 +183,8 @@ impl Crowd {
 }
 
 impl Ways<'_> {
-    /// Adds the ways on one machine. `loose` is only passed to save allocations.
+    /// Finds the sets of tasks on one machine that could be displaced for `task`. `loose` is a
+    /// scratch buffer, which is passed in to avoid allocations.
     fn on(&mut self, machine: usize, task: usize, loose: &mut Vec<(i64, usize)>) {
         let crowd = self.crowd;
         let free = &self.crowd.free[machine];
@@ -194,7 +203,8 @@ impl Ways<'_> {
             let kind = crowd.kind(one);
             let is_move = crowd.is_at_home(one);
             let cost = (kind.size.max(1) * kind.weight) * if is_move { MOVE_COST } else { 1 };
-            // A task of the same kind would have no other place either.
+            // Displacing a task of the same kind is pointless, because that task would not fit
+            // anywhere else either.
             let is_other = crowd.kind_of[one] != crowd.kind_of[task];
             if crowd.loose[one] && is_other && self.is_cheap(cost, machine) {
                 loose.push((cost, one));
@@ -209,7 +219,8 @@ impl Ways<'_> {
         }
     }
 
-    /// Tries each of `loose` as the next task to leave, after those that cost `before`.
+    /// Extends the current set of tasks to displace with each entry of `loose` in turn. `before` is
+    /// the cost of the set so far.
     fn extend(&mut self, at: (usize, &Free), loose: &[(i64, usize)], before: i64, moves: usize) {
         let (crowd, (machine, free), mut last) = (self.crowd, at, None);
         let missing = self.missing(free);
@@ -247,7 +258,8 @@ impl Ways<'_> {
         }
     }
 
-    /// Keeps the current set, unless its first task need not leave.
+    /// Records the current set of tasks to displace, unless the new task would also fit without
+    /// displacing the set's first task.
     fn add(&mut self, cost: i64, machine: usize) {
         let others = self.aside[1..].iter();
         let free = self.crowd.free[machine];
@@ -260,7 +272,7 @@ impl Ways<'_> {
         }
     }
 
-    /// Whether a way with this cost would be kept.
+    /// Whether a set of tasks with this cost is cheap enough to be among the results.
     fn is_cheap(&self, cost: i64, machine: usize) -> bool {
         let worst = self.found.get(self.most.0 - 1);
         worst.is_none_or(|worst| (cost, self.crowd.disturbed[machine]) < worst.0)
@@ -275,7 +287,8 @@ impl Ways<'_> {
     fn missing(&self, free: &Free) -> Amounts {
         let mut missing = Amounts::of_shape(self.shape);
         missing -= missing.min(&Amounts::of_free(free));
-        // Enough may be free in total, but not on one GPU.
+        // The total free GPU capacity may be enough although no single GPU has enough, so check the
+        // GPUs individually.
         let enough = |device: &&i32| **device >= self.shape.gpu_milli;
         if self.shape.gpus > 0
             && free.devices().iter().filter(enough).count() < self.shape.gpus as usize

@@ -31,8 +31,8 @@ impl Inputs<'_> {
 
     /// Gives the job a random trigger. Returns the plan if the trigger is a schedule.
     fn set_trigger(&mut self, reference: &Reference, job: &mut Job) -> Option<Plan> {
-        // Choosing earlier names as parents creates graphs with common ancestors. Choosing any name
-        // may create a cycle.
+        // Choosing parents only among earlier names creates acyclic graphs with common ancestors.
+        // Choosing among all names may create a cycle.
         let earlier = self.mix.names.iter().position(|name| *name == job.name)?;
         let mut candidates = &self.mix.names[..earlier];
         if !self.mix.is_stable && self.rng.chance(1, 6) {

@@ -82,8 +82,8 @@ pub fn task(framework_id: &str, known: &KnownTask, strings: &mut Interner) -> Ta
     }
 }
 
-/// Since when a task has been in its state. A new leader learns of old tasks late, but with their
-/// statuses.
+/// When a task entered its current state. The time comes from the task's statuses if possible,
+/// because a new leader learns about existing tasks long after they changed state.
 fn changed_at(known: &KnownTask) -> Wall {
     let newest_first = known.statuses().iter().rev();
     let same = newest_first.take_while(|status| status.state == known.state);
