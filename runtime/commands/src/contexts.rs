@@ -48,8 +48,8 @@ pub struct To {
 /// `--master`, as it does in Mesos.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Reach {
-    /// The cluster's masters: host:port[,host:port..], zk://host:port/path or file:///path
-    /// [default: the current context, or else 127.0.0.1:5050].
+    /// The cluster's masters: host:port[,host:port..], zk://host:port/path or file:///path. The
+    /// current context, if there is one, replaces the default [default: 127.0.0.1:5050].
     #[arg(long, env = "TEPUI_MASTER", hide_env_values = true)]
     pub master: Vec<String>,
     /// A context from `tepui context`, instead of --master.

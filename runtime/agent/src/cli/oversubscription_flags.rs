@@ -48,10 +48,10 @@ pub(crate) struct OversubscriptionFlags {
         value_parser = duration::parse
     )]
     pub(super) qos_correction_interval_min: Duration,
-    /// With --qos_controller: the maximum 5-minute load average [default: no limit].
+    /// With --qos_controller: the maximum 5-minute load average [default: any].
     #[arg(long, env = "TEPUI_LOAD_THRESHOLD_5MIN", requires = "qos_controller")]
     pub(super) load_threshold_5min: Option<f64>,
-    /// With --qos_controller: the maximum 15-minute load average [default: no limit].
+    /// With --qos_controller: the maximum 15-minute load average [default: any].
     #[arg(long, env = "TEPUI_LOAD_THRESHOLD_15MIN", requires = "qos_controller")]
     pub(super) load_threshold_15min: Option<f64>,
     /// With --qos_controller: the minimum fraction of memory, from 0.0 to 1.0, that must be
