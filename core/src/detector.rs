@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// How many masters are accepted from a leader's list. Clusters have at most seven.
+/// How many masters are accepted from a leader's list. A typical cluster has three or five.
 const NAMED_MAX: usize = 16;
 
 /// The random waits between attempts to find the leader.

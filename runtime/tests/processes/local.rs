@@ -389,7 +389,7 @@ fn bad_flags_say_which_and_what_to_do() {
                 "--masters=1=h:1,2=h:2",
                 "--quorum=1",
             ],
-            "say 2",
+            "set it to 2",
         ),
         (
             &["master", "--work_dir=/tmp/x", "--agent_ping_timeout=15"],

@@ -409,7 +409,7 @@ http_port = 4400
             (
                 "port = 5050",
                 "id = 7",
-                ":4: 'tepui start' sets id by itself",
+                ":4: 'tepui start' sets id automatically",
             ),
             ("\"services\"", "services", ":12: "),
             ("ip =", "ip\u{a0}=", ":1: this line has a non-breaking"),

@@ -9,6 +9,9 @@ use toml::Value;
 /// Lines of `KEY VALUE`, for the flags that have no default to show.
 const EXAMPLES: &str = include_str!("node_toml.txt");
 
+/// The examples of these flags are valid only on a host that has their devices.
+const NEED_DEVICES: [&str; 2] = ["allowed_devices", "nvidia_gpu_devices"];
+
 const INTRODUCTION: &str = r#"# node.toml
 
 <!-- Generated from the flags and from runtime/src/cli/reference. Do not edit. -->
@@ -86,7 +89,9 @@ fn the_reference_of_node_toml_is_up_to_date() {
                 problems.push(format!("node_toml.txt has no example of {key}"));
                 continue;
             };
-            problems.extend(config::check(&command, key, &value).err());
+            if !NEED_DEVICES.contains(&key) {
+ problems.extend(config::check(&command, key, &value).err());
+}
             let _ = writeln!(text, "\n### {table}.{key}\n\n{}", description(flag));
             let _ = writeln!(
                 text,

@@ -64,7 +64,7 @@ fn a_version_that_has_missed_its_deadline_is_not_trusted() {
     broken.rollout.auto_revert = false;
     cluster.carry_out(&put(&[broken]));
     cluster.wait(Duration::from_secs(60));
-    assert_no_fits(&cluster.export(), "/web fail");
+    assert_no_fits(&cluster.export(), "/web are failing");
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn a_version_that_does_not_get_ready_is_not_trusted() {
     let mut cluster = running();
     cluster.carry_out(&put(&[never_ready()]));
     cluster.wait(Duration::from_secs(20));
-    assert_no_fits(&cluster.export(), "/web fail");
+    assert_no_fits(&cluster.export(), "/web are failing");
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn a_program_that_exits_with_zero_is_not_trusted() {
     let mut cluster = running();
     cluster.finish_tasks();
     cluster.wait(Duration::from_secs(1));
-    assert_no_fits(&cluster.export(), "/web fail");
+    assert_no_fits(&cluster.export(), "/web are failing");
 }
 
 #[test]
